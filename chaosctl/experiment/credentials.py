@@ -12,7 +12,7 @@ from chaosctl.experiment.values import TomlTable
 from chaosctl.support import masking
 
 SECRET_TABLES = {"system": ("services", "environment"), "expect": ("effects", "pending")}
-"""The tables that may hold secrets, by their parent. Command faults may hold them too."""
+"""The tables that may hold secrets, by their parent. Command faults and a scenario may hold them too."""
 
 # The patterns below name two groups: `value` is the secret, and `name` is the word that announced it.
 
@@ -73,6 +73,8 @@ def tables_with_secrets(data: TomlTable) -> list[TomlTable]:
     faults = data.get("faults")
     if isinstance(faults, list):
         tables += [fault for fault in faults if isinstance(fault, dict) and fault.get("kind") == "command"]
+    if isinstance(workload := data.get("workload"), dict) and "scenario" in workload:
+        tables.append(workload)
     for name, keys in SECRET_TABLES.items():
         parent = data.get(name)
         if isinstance(parent, dict):

@@ -42,6 +42,7 @@ from chaosctl.experiment.validation.tables import (
 )
 from chaosctl.experiment.validation.thresholds import convert_thresholds
 from chaosctl.experiment.values import TomlTable, toml_text
+from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.support.errors import BadInput
 
 NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
@@ -63,6 +64,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     diagnostics = Diagnostics(file, text)
     data = _parse_with_overrides(text, catalogue, overrides, diagnostics)
     expand_short_form(data, diagnostics)
+    fill_plain_variables(data, diagnostics)
     add_compose_services(data, diagnostics)
     read_templates(data, diagnostics)
 

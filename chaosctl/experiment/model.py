@@ -227,6 +227,9 @@ class ServiceTable(Table):
     once: bool = False
     """The program runs to its end before the others start, as a migration does. It shares `{data}`, the ports and the
     `files` of your first program, or of the first that has `files`."""
+    after: str | None = None
+    """With `once`: run when this program is first ready, before its `setup`, and with its `{data}`, ports and `files`.
+    For a command that needs the running application, such as one that registers a user."""
     stub: bool = False
     """The program stands in for an outside API. chaosctl chooses faults for the calls to it, and none inside it."""
     leave_out: bool = False

@@ -24,6 +24,7 @@ from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse, read_file
 from chaosctl.experiment.validation.effects import APPLICATION_KEYS
 from chaosctl.experiment.values import TomlTable, toml_assignments
+from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.support.masking import expand
 from chaosctl.support.user_code import is_user_file
 
@@ -87,12 +88,15 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
     # Programs start relative to the application's file, which may be in another folder than this one.
     # "{data}" is no path: it stands for a folder that chaosctl makes for each node.
     expand_short_form(application, Diagnostics(str(file)))
+    fill_plain_variables(application, Diagnostics(str(file)))
     for service in service_tables(application["system"]).values():
         if "start" in service and service.get("folder") != "{data}":
             service["folder"] = str((file.parent / service.get("folder", "")).resolve())
         for name, template in service.get("files", {}).items():
             if isinstance(template, str):
                 service["files"][name] = str(file.parent.resolve() / expand(template))
+        if "ca_file" in service:
+            service["ca_file"] = str(file.parent.resolve() / service["ca_file"])
         if is_user_file(service.get("kind")):
             service["kind"] = str((file.parent / service["kind"]).resolve())
     absolute_compose_files(application["system"], file.parent.resolve())

@@ -17,6 +17,7 @@ from chaosctl.experiment.service import packet_settings, transport_of
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.positions import path_text
+from chaosctl.experiment.variables import unset_variable_text
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, require_linux
@@ -89,10 +90,9 @@ def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
 def _require_environment_variables(experiment: Experiment, toml_file: Path) -> None:
     """Raise BadInput for a `${NAME}` that the environment lacks."""
     for name in references(tables_with_secrets(as_written(experiment))):
-        if name not in os.environ:
-            closest = nearest_name(name, list(os.environ))
-            advice = f"Did you mean {closest}?" if closest else f"Set it, or write $${{{name}}} to pass the text on."
-            raise BadInput(f"{_location_of(name, toml_file)}: the environment variable {name} is not set. {advice}")
+        is_given_to_scenario = experiment.workload.scenario and name in ("BASE_URL", "CHAOSCTL_ID")
+        if name not in os.environ and not is_given_to_scenario:
+            raise BadInput(f"{_location_of(name, toml_file)}: {unset_variable_text(name)}")
 
 
 def _location_of(variable: str, toml_file: Path) -> str:

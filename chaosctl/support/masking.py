@@ -12,7 +12,7 @@ import json
 import os
 import re
 from base64 import b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
 from html import escape
 from typing import Any, NamedTuple
@@ -71,14 +71,14 @@ def references(value: Any) -> list[str]:
     return [match["name"] for match in REFERENCE.finditer(json.dumps(value, default=str)) if not match["escaped"]]
 
 
-def expand(value: Any, quote_secret: Callable[[str], str] = str) -> Any:
-    """Return a JSON value with the secrets in place of their references."""
+def expand(value: Any, quote_secret: Callable[[str], str] = str, variables: Mapping[str, str] | None = None) -> Any:
+    """Return a JSON value with the secrets in place of their references. `variables` replaces the environment."""
 
     def replace(match: re.Match[str]) -> str:
         reference = match[0]
         if match["escaped"]:
             return reference.removeprefix("$")
-        return quote_secret(os.environ.get(match["name"], reference))
+        return quote_secret((variables or os.environ).get(match["name"], reference))
 
     return _map_texts(value, lambda text: REFERENCE.sub(replace, text))
 

@@ -203,3 +203,26 @@ def test_a_configuration_file_keeps_its_own_braces(tmp_path, monkeypatch):
     (tmp_path / "in").write_text(own + "{db:5432|port} {data} ${MODE} {{name}} $${MODE}")
     write_filled(str(tmp_path / "in"), tmp_path / "out", {"db:5432": "host:7", "data": "/d", "name": "api"})
     assert (tmp_path / "out").read_bytes().decode() == own + "7 /d {data} {name} ${MODE}"
+
+
+def test_variables_work_in_every_text_and_stay_out_of_results_where_they_may_be_secret(tmp_path, monkeypatch):
+    variables = {"APP": str(tmp_path), "WAIT": "7s", "LEVEL": "serializable", "PROGRAM": "true", "KEY": "hunter22"}
+    monkeypatch.setattr(os, "environ", os.environ | variables)
+    (tmp_path / "app.toml").write_text("""
+        name = "mine"
+        recovery_timeout = "${WAIT}"
+        workload = { scenario = ["${PROGRAM}", "${KEY}", "${BASE_URL}"], folder = "${APP}", timeout = "${WAIT}" }
+        expect.effects.order.sql = "SELECT '${KEY}'"
+        [system.services]
+        db = { kind = "postgresql", options.isolation = "${LEVEL}" }
+        api = { start = ["${PROGRAM}", "${KEY}", "{db:5432}"], folder = "${APP}", ready = "http://{listen:80}/" }
+    """)
+    experiment = load_file(tmp_path / "app.toml", catalogue())
+    assert experiment.recovery_timeout == experiment.workload.timeout == 7
+    assert experiment.workload.folder == experiment.system.services["api"].folder == str(tmp_path)
+    assert experiment.workload.scenario == ["true", "${KEY}", "${BASE_URL}"]
+    assert "hunter22" not in dump(experiment)
+
+    del os.environ["WAIT"]
+    with pytest.raises(BadInput, match=r"app.toml:3:\d+: recovery_timeout: the environment variable WAIT is not set"):
+        load_file(tmp_path / "app.toml", catalogue())

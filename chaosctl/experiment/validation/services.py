@@ -42,10 +42,10 @@ HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "
 HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
 """The workloads that clients can send as HTTP requests."""
 
-HOST_KEYS = ("start", "folder", "files", "endpoints", "network")
+HOST_KEYS = ("start", "after", "folder", "files", "endpoints", "network")
 """The keys that a container cannot have."""
 
-ONCE_KEYS = ("once", "start", "container", "folder", "environment", "files", "start_timeout")
+ONCE_KEYS = ("once", "after", "start", "container", "folder", "environment", "files", "start_timeout")
 """The only keys of a program that runs once, such as a migration."""
 
 RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
@@ -108,6 +108,7 @@ class ServicesScope(Scope):
             path = ("system", "services", name)
             _check_name(self, name, path)
             _check_fits_other_services(self, service, path)
+            _check_after(self, service, (*path, "after"))
             _check_container(self, service, path)
             if service.kind is None:
                 _check_program(self, name)
@@ -183,6 +184,14 @@ def _check_fits_other_services(scope: Scope, service: ServiceTable, path: KeyPat
         _reject_keys(scope, service, other_keys, path, "cannot stand beside `once`.")
     elif service.network not in (None, transport := transport_of(experiment)):
         scope.diagnostics.add((*path, "network"), f'is "{transport}" for another service, and all share one network.')
+
+
+def _check_after(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    programs = [name for name, table in scope.experiment.system.services.items() if table.ready]
+    if service.after is not None and not service.once:
+        scope.diagnostics.add(path, "needs once = true.", at_key=True)
+    elif service.after not in (None, *programs):
+        scope.diagnostics.add(path, f"must be a program with `ready`. Valid: {join_names(programs)}.")
 
 
 def _check_container(scope: Scope, service: ServiceTable, path: KeyPath) -> None:

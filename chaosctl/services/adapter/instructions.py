@@ -92,7 +92,10 @@ def _program_instructions(
     """Yield the instructions for the replicas of the user's program."""
     system = experiment.system
     service = system.services[name]
-    shared_options = _program_options(system, name) | {"once": _once_programs(system, data_folders)}
+    shared_options = _program_options(system, name) | {
+        "once": _once_programs(system, data_folders),
+        "once_ready": _once_programs(system, data_folders, after=name),
+    }
     for node in nodes:
         options = shared_options | _replica_options(system, name, node.name, carrier)
         yield Instructions(
@@ -122,12 +125,12 @@ def _program_options(system: SystemTable, service_name: str) -> dict[str, object
     }
 
 
-def _once_programs(system: SystemTable, data_folders: dict[str, Path]) -> OncePrograms | None:
-    """Return the programs that run to their end before the others start, such as migrations, if there are any."""
+def _once_programs(system: SystemTable, data_folders: dict[str, Path], after: str | None = None) -> OncePrograms | None:
+    """Return the programs that run to their end once `after` is ready, or else before all start, if there are any."""
     commands = []
     files: dict[str, str] = {}
     for name, service in system.services.items():
-        if service.once and service.start:
+        if service.once and service.start and service.after == after:
             files |= _templates(service)
             command = Command(
                 name=name,
@@ -139,8 +142,8 @@ def _once_programs(system: SystemTable, data_folders: dict[str, Path]) -> OncePr
             commands.append(command)
     if not commands:
         return None
-    node = system.replicas()[system.host_of_once_programs()][0]
-    done_file = data_folders[node].absolute().with_name("once.done")
+    node = system.replicas()[after or system.host_of_once_programs()][0]
+    done_file = data_folders[node].absolute().with_name("after.done" if after else "once.done")
     return OncePrograms(commands, files, node, str(done_file))
 
 

@@ -42,7 +42,7 @@ POLL_S = 0.05
 
 
 class OncePrograms(msgspec.Struct, frozen=True):
-    """The programs that run to their end before the others start."""
+    """Programs that run to their end, one after the other."""
 
     commands: list[Command]
     files: dict[str, str]
@@ -67,6 +67,8 @@ class ProgramOptions(HttpOptions, frozen=True):
     """The keys of `ServiceTable` for one replica. `ready` is empty for a worker."""
 
     once: OncePrograms | None = None
+    once_ready: OncePrograms | None = None
+    """The programs whose `after` names this one."""
     files: dict[str, str] = msgspec.field(default_factory=dict)
     """The template of each configuration file, by its name in the data folder."""
 
@@ -87,6 +89,17 @@ class Program(HttpService):
         if self.options.once:
             self.options.once.run_or_await(self.node.name, self._node_values)
         return super().start()
+
+    def setup(self, session: HttpSession) -> None:
+        """Run the programs with `after`, and then send the `setup` requests."""
+        if programs := self.options.once_ready:
+            self._require_answer(session)
+            session.close()  # A single-threaded server must be free for them.
+            try:
+                programs.run_or_await(self.node.name, self._node_values)
+            except Refused as error:
+                raise Refused(str(error), ErrorCode.NOT_SUPPORTED) from error  # Nobody tries it again.
+        super().setup(session)
 
     def is_ready(self, session: HttpSession) -> bool:
         """Ask `ready`. A program without it is ready when it listens or connects."""

@@ -78,12 +78,14 @@ class PostgreSqlOptions(SystemOptions, frozen=True):
     """Share of connections that use `local` in any case."""
     reads: Literal["primary", "every-node"] = "primary"
     """Where transactions run that only read."""
+    extensions: list[Annotated[str, msgspec.Meta(pattern=r"^[\w-]+$")]] = msgspec.field(default_factory=list)
+    """Extensions to create as a superuser, such as `vector`. Your programs can create trusted ones, like `citext`."""
 
 
 class PostgreSql(SqlSystem):
     """A single server, or a primary with standbys and a failover. Clients use transactions, or a set.
 
-    Your programs reach it as `postgresql://app@{db:5432}/app`.
+    Your programs reach it as `postgresql://app@{db:5432}/app`, with any password. The locale is C.
     """
 
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
@@ -138,6 +140,10 @@ class PostgreSql(SqlSystem):
         _initdb(data)
         single_user = [find_program("postgres"), "--single", "-F", "-D", str(data)]
         initialize_data_folder(data.parent, "postgres", [*single_user, "postgres"], "\n".join(SETUP_STATEMENTS))
+        if self.options.extensions:
+            creations = "\n".join(f'CREATE EXTENSION "{name}" CASCADE' for name in self.options.extensions)
+            command = [*single_user, "-c", "exit_on_error=on", APP_NAME]
+            initialize_data_folder(data.parent, "postgres", command, creations)
         if self.node.is_tested:
             statements = (*CREATE_TABLES, f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {APP_NAME}")
             initialize_data_folder(data.parent, "postgres", [*single_user, APP_NAME], "\n".join(statements))

@@ -73,16 +73,17 @@ class HttpService(System):
 
         A request that fails ends the run: it may have had an effect, so a second one could only mislead.
         """
-        if not self.options.setup:
-            return
+        if self.options.setup:
+            self._require_answer(session)
+        for index, request in enumerate(self.options.setup):
+            self._send_setup(session, request, toml_key=f"{self.options.table}.setup[{index}]")
+
+    def _require_answer(self, session: HttpSession) -> None:
         response = session.get_ready_url(self._node_values)
         # The setup may begin once the service answers. A demand to log in is such an answer, and we cannot log in
         # first, because the setup may be what creates the account.
         if not self._shows_readiness(response) and response.status not in LOGIN_REQUIRED_STATUSES:
             raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
-
-        for index, request in enumerate(self.options.setup):
-            self._send_setup(session, request, toml_key=f"{self.options.table}.setup[{index}]")
 
     def is_ready(self, session: HttpSession) -> bool:
         """Return True if `ready` answers that the node can serve. Raises Refused with any other answer."""

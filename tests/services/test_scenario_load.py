@@ -1,0 +1,112 @@
+"""`chaosctl run` on an application: its set-up, its default rate, and a scenario under load."""
+
+import pytest
+
+from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.event_types.runner import RateChosen
+from chaosctl.analysis.history.events import events_of
+from chaosctl.cli.running import run_one
+from chaosctl.reports.steps import untested_notes
+from chaosctl.runner.planning import load_plan
+from chaosctl.support.errors import RunError
+
+pytestmark = [pytest.mark.processes, pytest.mark.conformance]
+
+SERVER = """
+import http.server, os, pathlib, sys, time
+
+port, folder = pathlib.Path(sys.argv[1]).read_text().split()
+starts = pathlib.Path(folder, "starts")
+is_restarted = starts.exists()
+starts.touch()
+
+class Handler(http.server.SimpleHTTPRequestHandler):
+    def do_POST(self):
+        time.sleep(float(os.environ.get("SLEEP", 0)))
+        with open("posts", "a") as posts:
+            print(self.path, file=posts)
+        is_broken = is_restarted and self.path.endswith("pay") and os.environ.get("BUG")
+        self.send_response(int(is_broken or (409 if self.path == "/taken" else 200)))
+        self.end_headers()
+
+http.server.HTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
+"""
+
+SCENARIO = """
+import http.client, os, sys
+
+for path, status in (("/orders/ID", 200), ("/orders/ID/pay", 200), ("/taken", 409)):
+    connection = http.client.HTTPConnection(sys.argv[1].removeprefix("http://"))
+    connection.request("POST", path.replace("ID", os.environ["CHAOSCTL_ID"]))
+    assert connection.getresponse().status == status
+"""
+
+SHOP = """name = "shop"
+duration = "4s"
+stepwise = true
+grace = "0s"
+recovery_timeout = "8s"
+faults = [{ kind = "crash", target = "api", at = "2s", duration = "2s" }]
+workload.scenario = ["python3", "scenario.py", "${BASE_URL}"]
+[system.services.api]
+start = ["python3", "server.py", "{data}/settings"]
+files.settings = "settings.in"
+ready = "http://{listen:80}/"
+"""
+
+
+@pytest.fixture
+def run(tmp_path):
+    files = {"server.py": SERVER, "scenario.py": SCENARIO, "settings.in": "{port:80} {data}", "shop.toml": SHOP}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+
+    def run_shop(*overrides):
+        plan = load_plan(tmp_path / "shop.toml", seed=1, overrides=overrides, simulate=False)
+        return run_one(plan, tmp_path / "results", simulate=False)
+
+    return run_shop
+
+
+def test_a_copy_that_fails_early_counts_with_all_its_requests(run):
+    finished = run('workload.timeout="1s"', "workload.rate=2")
+    assert finished.verdict.verdict == "pass", finished.verdict.why
+    calls = workload_calls(finished.recording)
+    names = [call.invoked.f for call in calls]
+    assert names.count("POST /orders/*") == names.count("POST /orders/*/pay") == names.count("POST /taken")
+    assert any(call.error == "not-sent" for call in calls)
+    assert any(note.startswith("Not checked") for note in untested_notes(finished.recording))
+
+
+@pytest.mark.parametrize("status", [500, 404])
+def test_a_scenario_that_keeps_failing_after_a_fault_is_no_recovery(run, status):
+    finished = run(f'system.environment.BUG="{status}"')
+    assert finished.verdict.checks["progress"].result == "fail", finished.verdict.why
+
+
+def test_the_default_rate_fits_a_slow_application_and_an_overload_is_unknown(run):
+    slow = ('system.environment.SLEEP="0.2"', "faults=[]", "stepwise=false", 'workload.timeout="2s"')
+    (chosen,) = events_of(run(*slow).recording, RateChosen)
+    assert chosen.rate < 1
+
+    verdict = run(*slow, "workload.rate=6").verdict
+    assert verdict.verdict == "unknown"
+    assert any("Set workload.rate = 0." in reason for reason in verdict.reasons), verdict.reasons
+
+
+@pytest.mark.parametrize(
+    ("command", "error"),
+    [("exit 1", "fails without any fault"), ("true", "sends no request"), ("sleep 60", "hangs")],
+)
+def test_an_unusable_scenario_gets_no_verdict(run, command, error):
+    with pytest.raises(RunError, match=error):
+        run(f'workload.scenario=["sh", "-c", "{command}"]', 'recovery_timeout="2s"', 'workload.timeout="1s"')
+
+
+def test_a_program_can_run_once_between_the_start_and_the_setup(run, tmp_path):
+    post = "import sys, urllib.request as http; http.urlopen(sys.argv[1], b'')"
+    register = f'{{ start = ["python3", "-c", "{post}", "http://{{listen:80}}/users"], once = true, after = "api" }}'
+    run(f"system.services.register={register}", 'system.services.api.setup=[{ post = "/shops" }]')
+    posts = (tmp_path / "posts").read_text().split()
+    assert posts[:2] == ["/users", "/shops"]
+    assert not {"/users", "/shops"} & set(posts[2:])
