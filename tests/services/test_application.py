@@ -17,7 +17,7 @@ from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
-from chaosctl.support.errors import RunError
+from chaosctl.support.errors import BadInput, RunError
 from tests.conftest import fails_given_time, is_as_expected
 
 pytestmark = pytest.mark.processes
@@ -328,7 +328,7 @@ def test_a_hopeless_start_does_not_wait_for_the_timeout(run, override, message):
 @pytest.mark.conformance
 def test_a_query_must_ask_the_redis_database_that_the_programs_use(run, tmp_path):
     (tmp_path / "server.py").write_text(NUMBERED_SERVER)
-    with pytest.raises(RunError, match=r"effects\.entry: no program uses database 0 of Redis\. Add database = 3"):
+    with pytest.raises(BadInput, match=r"effects\.entry: no program uses database 0 of Redis\. Add database = 3"):
         run(NUMBERED_AUDITS, servers=["redis"])
     assert run(NUMBERED_AUDITS, "expect.effects.entry.database=3").verdict.checks["effects"].result == "pass"
 

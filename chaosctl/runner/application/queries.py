@@ -22,7 +22,7 @@ from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.services.servers.queries import MAX_QUERY_S, Query, QueryRequest, QueryResult, query_of
 from chaosctl.services.servers.system import load_system
-from chaosctl.support.errors import RunError
+from chaosctl.support.errors import BadInput, RunError
 from chaosctl.support.units import NS_PER_MS, to_ns
 
 MAX_QUOTED_CHARS = 60
@@ -50,14 +50,14 @@ class Queries:
         self._existing_ids = {effect: set(ids) for effect, ids in reading.effects.items()}
 
     def check_redis_databases(self, used_by_node: Mapping[str, set[int]]) -> None:
-        """Raise RunError if a query asks a database of Redis that no program has used. It would always seem empty."""
+        """Raise BadInput if a query asks a database of Redis that no program has used. It would always seem empty."""
         expect = self._experiment.expect
         for table, queries in (("effects", expect.effects), ("pending", expect.pending)):
             for name, query in queries.items():
                 nodes = self._placement[self.service_of(query)] if query.redis else ()
                 used = sorted({number for node in nodes for number in used_by_node.get(node, ())})
                 if used and query.database not in used:
-                    raise RunError(
+                    raise BadInput(
                         f"expect.{table}.{name}: no program uses database {query.database} of Redis. "
                         f"Add database = {' or '.join(map(str, used))}."
                     )
