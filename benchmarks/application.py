@@ -41,10 +41,10 @@ def measure(size: Size) -> Iterator[Row]:
     if missing := load_system("postgresql").install_command() or load_system("redis").install_command():
         yield Row("the shop", None, note=missing)
     elif size is Size.TINY:
-        yield _whole_search(_explore(SHOP / "outbox.toml", "--limit=1"))
+        yield _whole_search(explore(SHOP / "outbox.toml", "--limit=1"))
     else:
-        yield _first_finding(_explore(SHOP / "dual-write.toml", f"--time={FIRST_FINDING_GOAL_S}s"))
-        yield _whole_search(_explore(SHOP / "outbox.toml"))
+        yield _first_finding(explore(SHOP / "dual-write.toml", f"--time={FIRST_FINDING_GOAL_S}s"))
+        yield _whole_search(explore(SHOP / "outbox.toml"))
         for rows in (10, 100_000):
             yield from _checkout(rows)
 
@@ -76,7 +76,7 @@ def _whole_search(search: ApplicationExploration) -> Row:
     return Row(what, search.search_s, "s", at_most=WHOLE_SEARCH_GOAL_S, note=note)
 
 
-def _explore(file: Path, *options: str) -> ApplicationExploration:
+def explore(file: Path, *options: str) -> ApplicationExploration:
     with tempfile.TemporaryDirectory() as results:
         return _explore_into(results, file, *options)
 

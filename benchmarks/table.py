@@ -12,6 +12,7 @@ from benchmarks.rows import Row
 
 SCRIPTS = (
     "application",
+    "compose",
     "growth",
     "http_load",
     "linearizability",

@@ -9,6 +9,8 @@ from typing import Annotated
 import typer
 
 from chaosctl.cli.output import print_json
+from chaosctl.experiment.compose.project import find_compose_file
+from chaosctl.experiment.compose.starter import STARTER_ADVICE, STARTER_FILE, compose_starter
 from chaosctl.experiment.examples import EXAMPLES
 from chaosctl.experiment.starter import starter
 from chaosctl.experiment.suggestions import unknown_name_text
@@ -40,6 +42,7 @@ def new(
     """Write a program or an experiment to start from.
 
     NAME is service, application or pattern. Each is a small program with a bug, and an experiment that finds it.
+    Beside a Compose file, application writes an experiment for that project.
     With --pattern, NAME is the name of a new experiment for a built-in pattern. chaosctl does not overwrite a file.
 
     Example: chaosctl new service
@@ -54,6 +57,9 @@ def new(
         path = Path(name if name.endswith(".toml") else f"{name}.toml")
         files = {path: _experiment_text(path, pattern)}
         advice = f"Next: chaosctl run {shlex.quote(str(path))}"
+    elif name == "application" and (compose_file := find_compose_file(Path())):
+        files = {Path(STARTER_FILE): compose_starter(compose_file)}
+        advice = STARTER_ADVICE
     elif name in EXAMPLES:
         files = EXAMPLES[name].read()
         advice = EXAMPLES[name].advice

@@ -16,7 +16,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.compose.project import is_compose_file
 from chaosctl.experiment.compose.services import add_compose_services
+from chaosctl.experiment.compose.starter import read_experiment_file
 from chaosctl.experiment.credentials import hide_secrets
 from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.model import Experiment, TableWithOptions
@@ -24,7 +26,7 @@ from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.service import expand_short_form
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
-from chaosctl.experiment.toml.parsing import decode, parse, read_file
+from chaosctl.experiment.toml.parsing import decode, parse
 from chaosctl.experiment.toml.positions import locate, path_text
 from chaosctl.experiment.toml.tables import TableBuilder
 from chaosctl.experiment.trial_file import find_application, with_application
@@ -51,7 +53,7 @@ NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
 
 def load_file(path: Path | str, catalogue: Catalogue, overrides: Sequence[str] = ()) -> Experiment:
     """Read a file and `load` it."""
-    return load(read_file(Path(path)), catalogue, file=str(path), overrides=overrides)
+    return load(read_experiment_file(Path(path)), catalogue, file=str(path), overrides=overrides)
 
 
 def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overrides: Sequence[str] = ()) -> Experiment:
@@ -111,7 +113,8 @@ def _parse_with_overrides(
     `diagnostics` learns where each key comes from: a line of the text, or an override.
     """
     data = parse(text, diagnostics)
-    diagnostics.positions = locate(text)
+    if not is_compose_file(Path(diagnostics.file)):  # Its lines are not those of the text.
+        diagnostics.positions = locate(text)
     if application := find_application(data, diagnostics):
         # This file takes its system from another one. Load that one alone first, so its errors point to its own lines.
         if not load_file(application, catalogue, data.get("set", [])).has_own_requests:

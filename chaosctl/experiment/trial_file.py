@@ -18,10 +18,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from chaosctl.experiment.compose.services import absolute_compose_files
+from chaosctl.experiment.compose.starter import read_experiment_file
 from chaosctl.experiment.service import expand_short_form, service_tables, write_short_form
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
-from chaosctl.experiment.toml.parsing import decode, parse, read_file
+from chaosctl.experiment.toml.parsing import decode, parse
 from chaosctl.experiment.validation.effects import APPLICATION_KEYS
 from chaosctl.experiment.values import TomlTable, toml_assignments
 from chaosctl.experiment.variables import fill_plain_variables
@@ -121,7 +122,7 @@ def _only(table: TomlTable, keys: Sequence[str]) -> TomlTable:
 
 
 def _read(file: Path) -> TomlTable:
-    text = decode(read_file(file), str(file))
+    text = decode(read_experiment_file(file), str(file))
     return parse(text, Diagnostics(str(file), text))
 
 

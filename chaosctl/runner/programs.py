@@ -73,7 +73,7 @@ def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
     """
     system = experiment.system
     transport = transport_of(experiment)
-    has_servers = any(service.kind for service in system.services.values())
+    has_servers = any(service.kind and not service.container for service in system.services.values())
     uses_namespaces = transport == "packets" or (transport == "streams" and has_servers)
     reason = why_namespaces_are_forbidden() if uses_namespaces else None
     if not reason:

@@ -55,6 +55,11 @@ class ComposeService(msgspec.Struct, frozen=True):
         return [*(self.settings.get("entrypoint") or ()), *(self.settings.get("command") or ())]
 
     @property
+    def image_name(self) -> str:
+        """The image without its registry, owner and tag: "redis" for "docker.io/bitnami/redis:7"."""
+        return re.split("[:@]", self.settings.get("image", "").rpartition("/")[2])[0]
+
+    @property
     def replicas(self) -> int:
         count: int = self.settings.get("deploy", {}).get("replicas", self.settings.get("scale", 1))
         return count
@@ -105,6 +110,10 @@ class ComposeProject(msgspec.Struct, frozen=True):
 
     services: dict[str, ComposeService]
     settings: Settings
+
+
+def is_compose_file(file: Path) -> bool:
+    return file.suffix in (".yaml", ".yml")
 
 
 def find_compose_file(folder: Path) -> Path | None:

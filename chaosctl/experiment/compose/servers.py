@@ -11,6 +11,7 @@ A service is a server if its image, its port, or a URL in another service says s
 Without such a URL, the login comes from the variables that the official and Bitnami's images document.
 """
 
+import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -41,7 +42,6 @@ class ServerImage(NamedTuple):
     schemes: str
     """A pattern for the start of its URLs."""
     port: int
-    data_folders: tuple[str, ...]
 
 
 SERVER_IMAGES = {
@@ -50,35 +50,38 @@ SERVER_IMAGES = {
         "postgres",
         "postgres",
         5432,
-        ("/var/lib/postgresql", "/bitnami", "/home/postgres/pgdata"),
     ),
     "mariadb": ServerImage(
         "mariadb|mysql|mysql-server|percona|percona-server",
         "mariadbd|mysqld",
         "mysql|mariadb",
         3306,
-        ("/var/lib/mysql", "/bitnami"),
     ),
     "redis": ServerImage(
         "redis|valkey|keydb|redis-stack|redis-stack-server",
         "(redis|valkey|keydb|redis-stack)-server",
         "redis|valkey",
         6379,
-        ("/data", "/bitnami"),
     ),
-    "rabbitmq": ServerImage("rabbitmq", "rabbitmq-server", "amqp|pyamqp", 5672, ("/var/lib/rabbitmq", "/bitnami")),
+    "rabbitmq": ServerImage("rabbitmq", "rabbitmq-server", "amqp|pyamqp", 5672),
 }
 """By the `kind` of the server."""
+
+OTHER_STORES = (
+    r"mongo(db)?$|minio|clickhouse|(elastic|open|meili)search|kafka|redpanda|zookeeper|cassandra|etcd|nats|influx"
+)
+"""A pattern for the images of servers that chaosctl cannot query. They too start without the user's data."""
+
+USUAL_DATA_FOLDERS = r"^/(var/lib|bitnami)(/|$)|data(/|$)"
 
 _URL = re.compile(r"[a-z][a-z0-9+]*://[^\s,;'\"]+")
 
 
 def kind_of(service: ComposeService, project: ComposeProject) -> str | None:
     """Return the kind of server that a service is, or None if it is a program."""
-    image_name = re.split("[:@]", service.settings.get("image", "").rpartition("/")[2])[0]
     exposed_ports = [str(port).removesuffix("/tcp") for port in service.settings.get("expose", ())]
     for kind, image in SERVER_IMAGES.items():
-        has_image = re.fullmatch(image.names, image_name) and _runs_server(service, image)
+        has_image = re.fullmatch(image.names, service.image_name) and _runs_server(service, image)
         has_port = image.port in service.published_ports or str(image.port) in exposed_ports
         if has_image or has_port or any(_urls_of(service, project, image)):
             return kind
@@ -103,14 +106,16 @@ def access_to(service: ComposeService, project: ComposeProject, kind: str, url: 
     return address.port or port, Login(login.user, login.password, unquote(address.path[1:]) or login.database)
 
 
-def holds_data(service: ComposeService, kind: str | None, folder: Path) -> bool:
-    """Return whether a folder in the container is, or is part of, the place where a server keeps its data."""
-    if kind not in SERVER_IMAGES:
-        return False
-    data_folders = [*SERVER_IMAGES[kind].data_folders, service.variable("PGDATA"), _option(service, "dir|datadir")]
-    return any(
-        folder.is_relative_to(data) or Path(data).is_relative_to(folder) for data in filter(None, data_folders)
-    ) and not folder.suffix.startswith((".conf", ".cnf"))
+def data_folders(service: ComposeService, kind: str | None) -> Iterator[Path]:
+    """Yield the folders of this machine in which a server keeps its data. A program has none."""
+    if not kind and not re.search(OTHER_STORES, service.image_name):
+        return
+    own_folders = [service.variable("PGDATA"), _option(service, "dir|datadir|dbpath")]
+    for mount in service.mounts:
+        has_own_folder = any(Path(folder).is_relative_to(mount.target) for folder in filter(None, own_folders))
+        is_for_data = has_own_folder or re.search(USUAL_DATA_FOLDERS, str(mount.target))
+        if is_for_data and mount.is_writable and not os.path.isfile(mount.source):
+            yield mount.source
 
 
 def has_append_only_file(redis: ComposeService) -> bool:

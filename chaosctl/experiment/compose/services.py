@@ -31,6 +31,9 @@ START_TIMEOUT_S = 60.0
 ONE_OFF_NAME = re.compile(r"migrat|(^|[-_.])(init|seed|seeder|setup|bootstrap|flyway|liquibase)($|[-_.])|^create")
 """A service with such a name and no published port is taken to run once, even if no other one waits for its end."""
 
+STUB_IMAGES = r"mailhog|mailpit|maildev|mailcatcher|smtp4dev|wiremock|mockserver|stripe-mock|localstack"
+"""A pattern for the images that stand in for an outside API."""
+
 OTHER_PROTOCOL_PORTS = {22, 25, 443, 465, 587, 1025, 1433, 1883, 2181, 2345, 4222, 5005, 5678, 8443, 9092, 9229, 11211}
 OTHER_PROTOCOL_PORTS |= {27017, 35729, 50051}
 """Ports that usually speak no plain HTTP: those of mail, TLS, debuggers, brokers and databases."""
@@ -57,24 +60,21 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         advice = "Each service must be in the Compose file. COMPOSE_PROFILES selects profiles."
         diagnostics.add(("system", "services", name), f"{problem} {advice}", at_key=True)
     for name, service in services.items():
-        for setting in _unsafe_settings(service, project):
-            advice = f"Change that in a second Compose file, or leave it out: skip = [{toml_text(name)}]."
+        for setting in unsafe_settings(service, project):
+            advice = f"Change that in a second Compose file, or leave it out: --set 'system.skip=[{toml_text(name)}]'"
             diagnostics.add(("system", "compose"), f"{service.name} {setting}, so it could touch real data. {advice}")
     diagnostics.raise_if_any()
 
-    if isinstance(system.setdefault("services", {}), dict):
-        derived = {name: _derive_table(service, services, project) for name, service in services.items()}
-        system["services"] = {name: _merge(table, tables.get(name, {})) for name, table in derived.items()} | {
-            name: value
-            for name, value in system["services"].items()
-            if name not in tables  # They are no tables.
-        }
-        _link_unmentioned_services(service_tables(system))
-        _add_http_addresses(service_tables(system), services, diagnostics)
+    written = system.get("services", {})
+    if isinstance(written, dict) and len(written) == len(tables):  # Otherwise validation says what is no table.
+        derived = derive_tables(services, project)
+        system["services"] = {name: _merge(table, tables.get(name, {})) for name, table in derived.items()}
+        _link_unmentioned_services(system["services"])
+        _add_http_addresses(system["services"], services, diagnostics)
 
 
 def absolute_compose_files(system: TomlTable, folder: Path) -> None:
-    """Turn `compose` into a list of absolute paths. `folder` is that of the experiment file."""
+    """Turn `compose` into a list of absolute paths, in place. `folder` is that of the experiment file."""
     if names := _as_texts(system.get("compose")):
         system["compose"] = [str((folder / name).absolute()) for name in names]
 
@@ -97,8 +97,8 @@ def _read_project(system: TomlTable, diagnostics: Diagnostics) -> ComposeProject
 def _services_to_start(
     system: TomlTable, project: ComposeProject, diagnostics: Diagnostics
 ) -> dict[str, ComposeService]:
-    """Return the services that the file does not skip, by the names that they have in the experiment."""
-    services = {_name_in_experiment(name): service for name, service in project.services.items()}
+    """Return the services that the file does not skip."""
+    services = name_services(project)
     skipped = _as_texts(system.get("skip"))
     for name in skipped:
         if name not in services:
@@ -109,13 +109,18 @@ def _services_to_start(
     return services
 
 
+def name_services(project: ComposeProject) -> dict[str, ComposeService]:
+    """Return the services by the names that they have in an experiment."""
+    return {_name_in_experiment(name): service for name, service in project.services.items()}
+
+
 def _name_in_experiment(name: str) -> str:
     """Return a name that can be a key of TOML and the target of a fault: "mail.v2" is "mail_v2", "all" is "all_"."""
     name = re.sub(r"^(?=[^A-Za-z])", "s", name.replace(".", "_"))
     return f"{name}_" if is_reserved_name(name) or name == "service" else name
 
 
-def _unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterator[str]:
+def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterator[str]:
     """Yield the settings that reach beyond the containers and volumes which chaosctl creates."""
     settings = service.settings
     for key in HOST_KEYS:
@@ -137,7 +142,12 @@ def _unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterat
                 yield f"mounts {mount.source}, where sockets of this machine are"
 
 
-# The table of one service.
+# The tables of the services.
+
+
+def derive_tables(services: dict[str, ComposeService], project: ComposeProject) -> dict[str, TomlTable]:
+    """Return what the Compose file says about each service, in the keys of `ServiceTable`."""
+    return {name: _derive_table(service, services, project) for name, service in services.items()}
 
 
 def _derive_table(service: ComposeService, services: dict[str, ComposeService], project: ComposeProject) -> TomlTable:
@@ -159,6 +169,8 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
         table["kind"] = kind
     if kind == "redis" and not has_append_only_file(service):
         table["options"] = {"sync": "default"}
+    if re.search(STUB_IMAGES, service.image_name):
+        table["stub"] = True
     if service.replicas > 1:
         table["replicas"] = service.replicas
     return table
@@ -166,6 +178,7 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
 
 def _merge(derived: TomlTable, own: TomlTable) -> TomlTable:
     """Return a table with the file's keys on top. `kind = ""` says that a service is no server."""
+    own = {key: value for key, value in own.items() if key != "container"}
     if own.get("once") is True or own.get("kind", derived.get("kind")) != derived.get("kind"):
         derived = {key: derived[key] for key in ("container", "start_timeout")}
     return {key: value for key, value in (derived | own).items() if (key, value) != ("kind", "")}
@@ -194,7 +207,7 @@ def _time_until_unhealthy_s(service: ComposeService) -> float:
 
 def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
     """Assume that any program may use a server or a stub that none mentions: its address may be in their code."""
-    programs = [table for table in tables.values() if not any(table.get(key) for key in ("kind", "once", "stub"))]
+    programs = [tables[name] for name in _programs(tables)]
     for name, table in tables.items():
         is_mentioned = any(name in program["container"]["uses"] for program in programs)
         if (table.get("kind") or table.get("stub")) and not is_mentioned:
@@ -205,32 +218,38 @@ def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
 # Where clients send their requests.
 
 
+def entry_choices(tables: dict[str, TomlTable], services: dict[str, ComposeService]) -> list[tuple[str, str]]:
+    """Return each program that may get the requests of a scenario, with each possible value of its `ready`."""
+    choices = [(name, address) for name in _programs(tables) for address in _http_addresses(services[name])]
+    # Tools such as Adminer publish ports too, but the project does not build them.
+    return [(name, address) for name, address in choices if "build" in services[name].settings] or choices
+
+
 def _add_http_addresses(
     tables: dict[str, TomlTable], services: dict[str, ComposeService], diagnostics: Diagnostics
 ) -> None:
     """Give `ready` to each service with requests. If there is none, give it to the one that publishes an HTTP port."""
-    programs = [name for name, table in tables.items() if not any(table.get(key) for key in ("kind", "once"))]
-    addresses = {name: _http_addresses(services[name]) for name in programs}
-    for name in programs:
-        needs_address = any(tables[name].get(key) for key in ("operations", "setup", "stub"))
-        if needs_address and len(addresses[name]) == 1:
-            tables[name].setdefault("ready", addresses[name][0])
-    if any(table.get("operations") or ("ready" in table and not table.get("stub")) for table in tables.values()):
+    for name, table in tables.items():
+        addresses = _http_addresses(services[name])
+        if any(table.get(key) for key in ("operations", "setup", "entry")) and len(addresses) == 1:
+            table.setdefault("ready", addresses[0])
+    if any({"operations", "ready", "entry"} & tables[name].keys() for name in _programs(tables)):
         return
 
-    candidates = [name for name in programs if addresses[name] and not tables[name].get("stub")]
-    # Tools such as Adminer and Mailpit publish ports too, but the project does not build them.
-    candidates = [name for name in candidates if "build" in services[name].settings] or candidates
-    choices = [(name, address) for name in candidates for address in addresses[name]]
+    choices = entry_choices(tables, services)
+    name, address = choices[0] if choices else (next(iter(_programs(tables)), "api"), "http://{listen:8080}")
     if len(choices) == 1:
-        ((name, address),) = choices
         tables[name]["ready"] = address
         return
-    name, address = choices[0] if choices else (next(iter(programs), "api"), "http://{listen:8080}")
-    found = join_names([f"{name} at {address}" for name, address in choices]) if choices else "none publishes a port"
+    found = join_names([f"{name} at {address}" for name, address in choices]) if choices else "no published port"
     setting = f"--set 'system.services.{name}.ready={address}'"
     diagnostics.add(("system", "compose"), f"which service gets the requests? Found: {found}. Say it with {setting}")
     diagnostics.raise_if_any()
+
+
+def _programs(tables: dict[str, TomlTable]) -> list[str]:
+    """Return the user's programs that keep running."""
+    return [name for name, table in tables.items() if not any(table.get(key) for key in ("kind", "once", "stub"))]
 
 
 def _http_addresses(service: ComposeService) -> list[str]:

@@ -4,6 +4,7 @@ Their adapters start them (container.py). Only a service with `once` has no adap
 """
 
 import math
+import re
 import secrets
 import signal
 from collections import defaultdict
@@ -17,7 +18,7 @@ from msgspec.structs import replace
 
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
 from chaosctl.experiment.compose.secrets import hide_project_secrets
-from chaosctl.experiment.compose.servers import access_to, holds_data
+from chaosctl.experiment.compose.servers import access_to, data_folders
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
 from chaosctl.services.containers.container import Container
@@ -31,6 +32,8 @@ PROJECT_LABEL = "chaosctl.project"
 
 ANCHOR_IMAGE = "python:3-alpine"
 """Pulled only if the engine has no other image of Python."""
+
+RECENT_PYTHON = r"python:(3\.(9|\d\d)|3$|3-|latest|slim|alpine)"
 
 ANCHOR_TIMEOUT_S = 60.0
 POLL_S = 0.02
@@ -106,7 +109,7 @@ class Containers:
 
     async def _find_anchor_image(self) -> str:
         tags = [tag for image in self._engine.images("python") for tag in image["RepoTags"] or ()]
-        if usable_tags := [tag for tag in tags if tag.startswith(("python:3.1", "python:3-"))]:
+        if usable_tags := [tag for tag in tags if re.match(RECENT_PYTHON, tag)]:
             return str(usable_tags[0])
         await self._pull(ANCHOR_IMAGE, "chaosctl itself", platform=None)
         return ANCHOR_IMAGE
@@ -142,16 +145,11 @@ class Containers:
         project.socket_folder.chmod(0o777)  # An anchor's root may be any user of this machine.
 
         mounts = []
-        data_folders = []
+        empty_folders: set[Path] = set()
         for node, service in project.services.items():
-            kind = self._system.services[self._service_of_node[node]].kind
             mounts += service.mounts
-            data_folders += [
-                mount.source
-                for mount in service.mounts
-                if mount.is_writable and holds_data(service, kind, mount.target)
-            ]
-        files = CopiedFiles(mounts, data_folders, self._omitted_folders)
+            empty_folders.update(data_folders(service, self._system.services[self._service_of_node[node]].kind))
+        files = CopiedFiles(mounts, empty_folders, self._omitted_folders)
         volume_folder = self._fill_volume(files, anchor_image) if files else Path()
         socket_source = path_on_engine(self._engine, project.socket_folder)
         source_of = partial(files.source_of, volume_folder=volume_folder)
@@ -169,7 +167,7 @@ class Containers:
 
     async def _compose(self, problem: str, compose_file: bytes, *arguments: str) -> None:
         """Run Compose on a file that it reads from stdin, so that the secrets in it never reach a disk."""
-        options = ["--progress=plain", "--file=-", f"--project-directory={self._owner.folder}"]
+        options = ["--file=-", f"--project-directory={self._owner.folder}"]
         name = f"--project-name={self.project.name}"  # COMPOSE_PROJECT_NAME would outrank the name in the file.
         status, output = await self._owner.run_docker("compose", *options, name, *arguments, stdin=compose_file)
         if status:

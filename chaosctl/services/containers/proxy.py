@@ -43,7 +43,6 @@ class ContainerProxy(TcpProxy):
     """A context manager that owns the containers of a run. The ports of `TcpProxy` serve only their adapters."""
 
     def __init__(self, system: SystemTable, port_numbers: list[int], containers: Containers) -> None:
-        # In a private network, other users of this machine cannot reach a container through its adapter.
         super().__init__(system.node_names(), port_numbers, is_private=True)
         self._resources.callback(containers.remove)
         self._containers = containers

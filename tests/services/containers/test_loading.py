@@ -108,7 +108,7 @@ def test_what_could_touch_real_data_is_refused_all_at_once():
     with pytest.raises(BadInput) as error:
         load_project(services, volumes={"real": {"external": True}})
 
-    for part in ("docker.sock", "network_mode: host", "privileged", 'external volume "real"', 'skip = ["proxy"]'):
+    for part in ("docker.sock", "network_mode: host", "privileged", 'external volume "real"', 'skip=["proxy"]'):
         assert part in str(error.value)
 
 

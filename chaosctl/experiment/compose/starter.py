@@ -1,0 +1,65 @@
+"""Experiments that chaosctl writes for a Compose project.
+
+A Compose file can stand in place of an experiment file, as in `chaosctl explore compose.yaml -- pytest`. It then means
+the experiment that only names it. `chaosctl new application` writes a longer one, for the user to fill in.
+"""
+
+import re
+from pathlib import Path
+
+from chaosctl.experiment.compose.project import is_compose_file, read_project
+from chaosctl.experiment.compose.services import derive_tables, entry_choices, name_services, unsafe_settings
+from chaosctl.experiment.toml.parsing import read_file
+from chaosctl.experiment.values import toml_key, toml_text
+
+STARTER_FILE = "chaos.toml"
+
+STARTER_ADVICE = f"""\
+It tests the services of your Compose file.
+  Your part:     put your own test into `scenario`.
+  Find bugs:     chaosctl explore {STARTER_FILE}"""
+
+_WORKLOAD = """\
+# allow = ["api.example.com:443"]  # Calls to other outside addresses are refused.
+
+[workload]
+# Any command that sends requests to $BASE_URL, such as ["pytest", "tests/test_checkout.py"]. It runs many times,
+# so it names what it creates after $CHAOSCTL_ID. In its arguments, these two are {url} and {id}.
+scenario = ["curl", "--fail", "--request", "POST", "{url}/orders/{id}"]
+"""
+
+
+def read_experiment_file(file: Path) -> bytes:
+    """Return the content of an experiment file, or the experiment that a Compose file stands for."""
+    content = read_file(file)  # Raises BadInput if it is missing.
+    return _opening(file).encode() if is_compose_file(file) else content
+
+
+def compose_starter(file: Path) -> str:
+    """Return the experiment to save beside a Compose file. It shows what chaosctl has recognised. Raises BadInput."""
+    project = read_project([file], {})
+    services = name_services(project)
+    reasons = {name: " and ".join(unsafe_settings(service, project)) for name, service in services.items()}
+    skipped = {name: reason for name, reason in reasons.items() if reason}
+    services = {name: service for name, service in services.items() if name not in skipped}
+    tables = derive_tables(services, project)
+
+    lines = [f"# {name} {reason}, so it could touch real data." for name, reason in skipped.items()]
+    lines += [f"skip = {toml_text(list(skipped))}  # Services that do not start.", _WORKLOAD, "[system.services]"]
+    choices = entry_choices(tables, services)
+    for number, (name, address) in enumerate(choices):
+        remark = "Or this one." if number else "It gets the requests."
+        lines.append(f"{'# ' if number else ''}{toml_key(name)}.ready = {toml_text(address)}  # {remark}")
+
+    lines.append("# chaosctl has recognised the following. To overrule a line, remove its # and change it.")
+    for name, table in tables.items():
+        lines += [
+            f"# {toml_key(name)}.{key} = {toml_text(table[key])}" for key in ("kind", "once", "stub") if key in table
+        ]
+    return _opening(file) + "\n".join(lines) + "\n"
+
+
+def _opening(file: Path) -> str:
+    """Return the first lines of an experiment that is named after the project's folder, as Compose names a project."""
+    name = re.sub(r"[^a-z0-9]+", "-", file.resolve().parent.name.lower()).strip("-") or "application"
+    return f"name = {toml_text(name)}\n\n[system]\ncompose = {toml_text(file.name)}\n"
