@@ -7,6 +7,7 @@ There are two searches. A pattern is simulated once per schedule, on all cores. 
 runs on real processes, and gets one fault at a time.
 """
 
+import os
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -21,6 +22,7 @@ from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.cli.report import print_run
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
+from chaosctl.experiment.values import toml_text
 from chaosctl.reports.searches import explore_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import plan_of
@@ -35,6 +37,9 @@ from chaosctl.support.errors import BadInput
 
 def explore(
     experiment: ExperimentName,
+    scenario: Annotated[
+        list[str] | None, typer.Argument(metavar="[-- COMMAND]", help="For an application: its scenario.")
+    ] = None,
     *,
     pairs: Annotated[bool, typer.Option("--pairs", help="Also try every pair of faults.")] = False,
     limit: Annotated[
@@ -67,20 +72,22 @@ def explore(
     experiment with few operations. chaosctl ignores its thresholds and its faults, except those of kind "operator". It
     writes an experiment file for each failure. If --limit or --time leaves faults untried, the verdict is never pass.
 
-    For your application, it repeats each request with resets, crashes, delays and races at its writes.
+    For your application, it repeats each request with resets, crashes, delays and races at its writes. A Compose file
+    needs no experiment file: chaosctl explore compose.yaml -- pytest tests/test_checkout.py
 
     Example: chaosctl explore two-phase-commit/explore --pairs --time 60s
     """
     limit_s = parse_seconds("--time", seconds) if seconds else None
     options = ExploreOptions(pairs, limit, limit_s, occurrences, thorough, tuple(only or ()))
     file = find_experiment(experiment)
-    loaded_experiment = load_file(file, catalogue(), overrides or [])
+    overrides = [*(overrides or []), *_scenario_overrides(scenario, file)]
+    loaded_experiment = load_file(file, catalogue(), overrides)
 
     if loaded_experiment.is_application:
         if pairs or workers or dask:
             raise BadInput("--pairs, --workers and --dask need a simulation. An application gets one fault at a time.")
         plan_on_processes = partial(plan_of, seed=None, simulate=False)
-        application = ApplicationFile(file, overrides or [], loaded_experiment, plan_on_processes)
+        application = ApplicationFile(file, overrides, loaded_experiment, plan_on_processes)
         raise typer.Exit(_explore_application(application, options, results, as_json=as_json, as_html=as_html))
 
     if thorough or only:
@@ -102,6 +109,14 @@ def explore(
         folder = safe_join(results, safe_name(plan.experiment.name), "explore")
         write_page(folder / "explore.html", explore_page(document))
     raise typer.Exit(result.exit_code)
+
+
+def _scenario_overrides(command: list[str] | None, file: Path) -> list[str]:
+    """Return the `--set` arguments that make a command the scenario. It starts in the current folder."""
+    if not command:
+        return []
+    folder = os.path.relpath(Path.cwd(), file.parent.resolve())
+    return [f"workload.scenario={toml_text(command)}", f"workload.folder={toml_text(folder)}"]
 
 
 def _explore_application(

@@ -27,6 +27,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.experiment.model import POWER_CUT
 from chaosctl.experiment.promises import PROMISES, promises_for
+from chaosctl.experiment.system_text import why_it_forgets
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.units import NS_PER_S
@@ -60,6 +61,8 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
     if not run.recording.info.sees_messages and not effects and not verdict.as_expected:
         yield from _weaker_promise(run)
         yield from _undeclared_lease(run, failed_checks)
+    if failed_checks:
+        yield from _crashed_servers_that_forget(run)
     yield from _broadcast_storm_hint(run)
 
     # The check `counter-current` demands that every read is up to date. If it ran, waiting longer is no remedy.
@@ -73,6 +76,13 @@ def _unsupported_operations(run: StoredRun) -> Iterator[str]:
     operations = {call.invoked.f for call in calls_of(run.recording) if call.error == "not-supported"}
     if operations:
         yield f"Not tested, because the program does not support it: {', '.join(sorted(operations))}."
+
+
+def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
+    crashed = {node for row in run.recording.faults if row.kind == "crash" for node in row.targets}
+    for name, service in run.experiment.system.services.items():
+        if name in crashed and (why := why_it_forgets(name, service.kind, service.options)):
+            yield f'{why} To accept that, write promise = "no-durability" in [expect].'
 
 
 def _broadcast_storm_hint(run: StoredRun) -> Iterator[str]:

@@ -16,14 +16,16 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, is_compose_file, read_project
 from chaosctl.experiment.compose.servers import has_append_only_file, kind_of
 from chaosctl.experiment.service import service_tables
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.validation.services import is_reserved_name
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
+from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import expand
+from chaosctl.support.text import shell_argument
 
 START_TIMEOUT_S = 60.0
 """For a container, unless its health check allows more."""
@@ -52,6 +54,10 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     tables = service_tables(system)
     if tables and all("container" in table for table in tables.values()):  # A run has saved this experiment.
         return
+
+    if is_compose_file(Path(diagnostics.file)) and "workload" not in data and not tables:
+        command = f"chaosctl explore {shell_argument(diagnostics.file)} -- pytest tests/test_checkout.py"
+        raise BadInput(f"{diagnostics.file}: needs a test of yours that sends requests to $BASE_URL, as in: {command}")
 
     project = _read_project(system, diagnostics)
     services = _services_to_start(system, project, diagnostics)

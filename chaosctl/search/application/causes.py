@@ -7,14 +7,19 @@ A *cause* has a name, which is also its key in `[expect.accept]`. The subjects t
     POST /pay, half done: payments, receipts        the request is not atomic, wherever it was stopped
     POST /pay, lost before RPUSH jobs: receipts     an acknowledged request can lose work in several places
     lost in a crash of broker: receipts             the server is to blame, whatever the request
+    lost in a crash of broker                       the same, for a Redis that is set up to forget
 
 Trials with the same name before the colon are one finding if their subjects overlap.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple, get_args
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.history.trials import Symptom, SymptomKind
+from chaosctl.experiment.model import ServiceTable
+from chaosctl.experiment.system_text import why_it_forgets
 from chaosctl.search.application.candidates import Candidate
 
 
@@ -51,12 +56,24 @@ class Suspect(NamedTuple):
         return bool(self.symptom.doubt), get_args(SymptomKind).index(self.symptom.kind), -len(self.symptom.subjects)
 
 
-def cause_of(candidate: Candidate, symptom: Symptom, servers: Collection[str]) -> Cause:
-    """Return the cause of a symptom. `servers` are the services that are not the user's programs."""
+def suspect_of(candidate: Candidate, symptom: Symptom, position: int, services: Mapping[str, ServiceTable]) -> Suspect:
+    """Return a trial that went wrong, with its cause."""
+    name = candidate.crash_target
+    server = services.get(name or "")
+    if not (name and server and server.kind and symptom.kind in ("wiped", "lost")):
+        return Suspect(candidate, symptom, position, _cause_in_program(candidate, symptom))
+
+    cause = Cause(f"lost in a crash of {name}", frozenset(symptom.subjects))
+    if why := why_it_forgets(name, server.kind, server.options):  # It may lose anything, so one line accepts all.
+        return Suspect(
+            candidate, replace(symptom, details=[why, *symptom.details]), position, Cause(cause.name, frozenset())
+        )
+    return Suspect(candidate, symptom, position, cause)
+
+
+def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:
     request, _, _number = candidate.request.partition(" #")
-    if symptom.kind in ("wiped", "lost") and candidate.crash_target in servers:
-        name = f"lost in a crash of {candidate.crash_target}"
-    elif symptom.kind in ("wiped", "stuck"):
+    if symptom.kind in ("wiped", "stuck"):
         link = f" between {candidate.site.caller} and {candidate.site.callee}" if candidate.site else ""
         name = f"{symptom.kind} after {candidate.action}" + ("" if candidate.crash_target else link)
     elif symptom.stopped_before:

@@ -50,7 +50,7 @@ class Container(msgspec.Struct, frozen=True):
 
     def command_inside(self, *words: str) -> list[str]:
         """Return the command that runs a program in the container."""
-        return ["docker", "exec", self.name, *words]
+        return ["docker", "exec", "--interactive", self.name, *words]
 
     def has_tcp_socket(self) -> bool:
         """Return whether the program listens for other containers, or has connected to one."""

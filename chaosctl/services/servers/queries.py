@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.system import Refused
 from chaosctl.support.masking import mask
 
@@ -27,7 +26,7 @@ MAX_QUERY_S = 30.0
 """How long a query may take. It reads whole tables, so the timeout of operations would be too short."""
 
 LIST_QUEUES_IN_ERLANG = """
-Queues = rabbit_amqqueue:info_all(<<"/">>, [name, messages]),
+Queues = rabbit_amqqueue:info_all(<<VIRTUAL_HOST>>, [name, messages]),
 Lengths = [{Name, Length} || [{name, {resource, _, queue, Name}}, {messages, Length}] <- Queues],
 base64:encode_to_string(iolist_to_binary(rabbit_json:encode(maps:from_list(Lengths)))).
 """
@@ -73,18 +72,18 @@ class QueueQuery(msgspec.Struct, frozen=True, tag="queue"):
         return [lengths[self.queue]]
 
 
-def queue_lengths(erlang_node: list[str], environment: Mapping[str, str]) -> dict[str, int]:
-    """Ask the Erlang VM of RabbitMQ, which the arguments `erlang_node` of erl_call(1) select."""
+def queue_lengths(evaluate: list[str], environment: Mapping[str, str], virtual_host: str) -> dict[str, int]:
+    """Ask RabbitMQ. The command `evaluate` runs its stdin in the server's Erlang VM, and prints the value."""
     result = subprocess.run(
-        [find_program("erl_call"), *erlang_node, "-R", "-e"],
-        input=LIST_QUEUES_IN_ERLANG,
+        evaluate,
+        input=LIST_QUEUES_IN_ERLANG.replace("VIRTUAL_HOST", ",".join(map(str, virtual_host.encode()))),
         env=environment,
         capture_output=True,
         text=True,
         timeout=MAX_QUERY_S,
         check=False,
     )
-    encoded = re.fullmatch(r'\{ok, "(.*)"\}', result.stdout.strip())
+    encoded = re.search(r'^(?:\{ok, )?"([\w+/=]+)"\}?$', result.stdout, re.MULTILINE)
     if encoded is None:
         raise Refused(f"cannot list the queues: {(result.stdout + result.stderr).strip()}")
     lengths: dict[str, int] = json.loads(b64decode(encoded[1]))

@@ -47,6 +47,9 @@ CLUSTER_ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {NET_TICK_S} -setcookie {CL
 STANDALONE_ERLANG_FLAGS = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
 """Few threads and no busy waiting: the server shares its CPUs with the application."""
 
+EVALUATE_IN_CONTAINER = 'code=$(cat); echo "$code" | erl_call -sname rabbit -R -e || rabbitmqctl eval "$code"'
+"""rabbitmqctl needs a second for each query. It serves if the image lacks erl_call, or the node has another name."""
+
 
 class RabbitMqOptions(SystemOptions, frozen=True):
     """The queue type and the partition handling."""
@@ -78,6 +81,10 @@ class RabbitMq(System):
     @property
     def _has_cluster(self) -> bool:
         return self.node.is_tested or bool(self.node.peers)
+
+    @property
+    def _login(self) -> Login:
+        return self.node.login or Login("guest", "guest", "/")
 
     def start(self) -> list[list[str]]:
         """Return the command of a node. The nodes form a cluster at their first start."""
@@ -138,12 +145,11 @@ class RabbitMq(System):
         """Return a channel on which this node confirms messages."""
         from amqp import Connection  # noqa: PLC0415 - an optional dependency.
 
-        login = self.node.login or Login("guest", "guest", "/")
         connection = Connection(
             self.node.listen(CLIENT_PORT),
-            userid=login.user,
-            password=login.password,
-            virtual_host=login.database,
+            userid=self._login.user,
+            password=self._login.password,
+            virtual_host=self._login.database,
             connect_timeout=self.timeout,
             read_timeout=self.timeout,
             write_timeout=self.timeout,
@@ -182,13 +188,19 @@ class RabbitMq(System):
         return None if message is None else json.loads(message.body)
 
     def query(self, client: "Channel", query: QueueQuery | BacklogQuery) -> list[object]:  # noqa: ARG002 - AMQP cannot answer it.
+        lengths = queue_lengths(self._evaluation_command(), {**os.environ, **self.environment}, self._login.database)
+        return [lengths] if isinstance(query, BacklogQuery) else query.run(lengths)
+
+    def _evaluation_command(self) -> list[str]:
+        """Return a command that evaluates its stdin in the server's Erlang VM."""
+        if self.node.container:
+            return self.node.container.command_inside("sh", "-c", EVALUATE_IN_CONTAINER)
         host, port = self.node.listen_address(PEER_PORT)
         if self._has_cluster:
             erlang_node = ["-address", f"{host}:{port}", "-c", CLUSTER_COOKIE]
         else:
             erlang_node = ["-address", f"127.0.0.1:{port}"]  # It finds the cookie in the server's HOME.
-        lengths = queue_lengths(erlang_node, {**os.environ, **self.environment})
-        return [lengths] if isinstance(query, BacklogQuery) else query.run(lengths)
+        return [find_program("erl_call"), *erlang_node, "-R", "-e"]
 
     @classmethod
     def version(cls) -> str:

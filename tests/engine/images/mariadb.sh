@@ -11,7 +11,7 @@ if [ ! -d /var/lib/mysql/mysql ]; then
     root_password=${MARIADB_ROOT_PASSWORD:-${MYSQL_ROOT_PASSWORD:?Database is uninitialized and password option is not specified}}
     database=${MARIADB_DATABASE:-$MYSQL_DATABASE}
     user=${MARIADB_USER:-$MYSQL_USER}
-    mariadb-install-db "${settings[@]}" --skip-test-db --auth-root-authentication-method=normal >/dev/null
+    mariadb-install-db "${settings[@]}" --force --skip-test-db --auth-root-authentication-method=normal >/dev/null
 
     mariadbd "${settings[@]}" --skip-networking &
     until mariadb-admin ping >/dev/null 2>&1; do sleep 0.1; done

@@ -1,5 +1,6 @@
 """The private Docker engine that `make engine` starts. No test uses the machine's own engine."""
 
+import gzip
 import json
 import os
 import shutil
@@ -62,4 +63,6 @@ def verdict_of(*arguments) -> dict:
 
 
 def text_of_results() -> str:
-    return "\n".join(file.read_text(errors="replace") for file in Path("results").rglob("*") if file.is_file())
+    files = [file for file in Path("results").rglob("*") if file.is_file()]
+    contents = (gzip.decompress(file.read_bytes()) if file.suffix == ".gz" else file.read_bytes() for file in files)
+    return b"\n".join(contents).decode(errors="replace")

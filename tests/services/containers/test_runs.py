@@ -46,6 +46,8 @@ ONE_PROGRAM = """
 name = "one"
 duration = "10m"
 faults = []
+settle = "1s"
+expect.pending.none = { command = ["sh", "-c", "echo 0"] }
 system.compose = "compose.yaml"
 system.services.api.operations.order = { get = "/?{id}" }
 expect.effects.order = { command = ["sed", "-n", 's/.*GET .?\\([^ ]*\\) .*/\\1/p', "/tmp/log"] }
@@ -129,6 +131,20 @@ def test_every_fault_works_beside_the_same_project_started_by_hand():
 
 
 @pytest.mark.conformance
+def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accepts_it():
+    copy_project("blog")
+    command = ["--only=POST", "--", "python3", "scenario.py"]
+
+    (finding,) = json.loads(chaosctl("explore", "compose.yaml", "--json", *command).stdout)["findings"]
+
+    assert finding["cause"] == "lost in a crash of job-queue"
+    assert "without `--appendonly yes`" in finding["details"][0]
+    assert chaosctl("run", finding["file"]).returncode == ExitCode.REGRESSED
+    accept = f'expect.accept."{finding["cause"]}"=known'
+    assert chaosctl("explore", "compose.yaml", "--set", accept, *command).returncode == ExitCode.PASSED
+
+
+@pytest.mark.conformance
 def test_mariadb_and_rabbitmq_are_read_with_the_projects_logins():
     copy_project("warehouse", "mariadb", "rabbitmq")
 
@@ -180,10 +196,7 @@ def test_a_call_to_the_outside_arrives_only_if_the_file_allows_it(is_allowed):
     ("settings", "message"),
     [
         ({"build": None, "image": "localhost:1/missing"}, "api needs the image localhost:1/missing"),
-        (
-            {"build": {"context": ".", "dockerfile_inline": "FROM python:3.11\nRUN echo no compiler; false"}},
-            "no compiler",
-        ),
+        ({"build": {"context": ".", "dockerfile": "Broken"}}, "no compiler"),
         ({"healthcheck": {"test": "echo no licence; false"}}, "no licence"),
         ({"command": ["sh", "-c", "echo no settings; exit 7"]}, "api: no settings"),
         ({"command": ["no-such-program"]}, "no-such-program"),
@@ -191,8 +204,9 @@ def test_a_call_to_the_outside_arrives_only_if_the_file_allows_it(is_allowed):
 )
 def test_a_project_that_does_not_start_says_why(settings, message):
     write_one_program(**settings)
+    Path("Broken").write_text("FROM python:3.11\nRUN echo no compiler; false\n")
 
-    process = chaosctl("run", "chaos.toml", "--set", "system.services.api.start_timeout=20s")
+    process = chaosctl("run", "chaos.toml", "--set", "duration=1s", "--set", "system.services.api.start_timeout=20s")
 
     assert process.returncode == ExitCode.RUN_ERROR
     assert message in process.stderr
