@@ -49,7 +49,7 @@ HOW_TO_UPDATE = "python docs/write_tables.py brings the page up to date"
 
 
 ENGLISH_PAGE_COUNT = 12
-MAX_WORDS = 10_250
+MAX_WORDS = 10_350
 """The budget for all English pages together, so that a newcomer can read them in one sitting."""
 
 

@@ -18,6 +18,7 @@ from itertools import pairwise
 from typing import NamedTuple, TypeVar
 
 from chaosctl.experiment.model import FaultTable, Race
+from chaosctl.experiment.system_text import why_it_forgets
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults import FAULTS
 from chaosctl.runner.plan import Plan
@@ -151,8 +152,15 @@ class Candidates:
         return self._races_at(self._holds()[:MAX_HOLDS])
 
     def crash_of(self, service: str) -> Candidate | None:
-        """Return a crash of a service when it has just confirmed a change or got that confirmed, if it takes part."""
-        sites = [site for site in (*self._confirmations, *self.sites) if service in (site.caller, site.callee)]
+        """Return a crash of a service when it has just confirmed a change or got that confirmed, if it takes part.
+
+        A server that forgets rather crashes when it hands work on. The client has been told by then that all is well.
+        """
+        forgets = why_it_forgets(service, self._services[service].kind, self._services[service].options)
+        deliveries = filter(self._is_delivery, self._firsts) if forgets else ()
+        sites = [
+            site for site in (*deliveries, *self._confirmations, *self.sites) if service in (site.caller, site.callee)
+        ]
         return self._crash(service, sites[0]) if sites else None
 
     def burst_at(self, caller: str, callee: str) -> Candidate | None:

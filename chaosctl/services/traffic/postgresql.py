@@ -95,8 +95,8 @@ class PostgreSqlParser:
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         while True:
-            yield from stream.peek()
-            if self._asks_for_encryption:
+            first_byte = yield from stream.peek()
+            if self._asks_for_encryption and first_byte != b"E":  # A server that is dying may answer with an error.
                 self._asks_for_encryption = False
                 reply = yield from stream.read(1)
                 if reply != ENCRYPTION_DECLINED:
