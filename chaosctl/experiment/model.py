@@ -183,6 +183,8 @@ class ContainerTable(Table):
     """The services in its `depends_on`."""
     uses: list[str] = []
     """The services that it may call. The default faults hit these links."""
+    restarts: bool = False
+    """Whether it has `restart`. It may then exit at its first start, until what it waits for is there."""
 
 
 class FileTable(Table):

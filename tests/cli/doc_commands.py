@@ -27,6 +27,7 @@ NOT_RUN = {
     "make test": "is what runs this test",
     "pip install .": INSTALLS,
     "pip install '.[cluster]'": INSTALLS,
+    "pip install '.[compose]'": INSTALLS,
     "pip install 'psycopg[binary]' redis": INSTALLS,
     "pip install ./chaosctl-*.whl": INSTALLS,
     "pip wheel --no-deps .": INSTALLS,

@@ -16,6 +16,9 @@ from chaosctl.support import masking
 OTHER_SECRET_KEY = re.compile(r"(^|_)(secret|password|token)_|(key|key_base|salt|pwd|dsn)$", re.IGNORECASE)
 """More names of variables with secrets. Unlike in an experiment file, the user cannot mark them with `${NAME}`."""
 
+PLAIN_NAME = re.compile(r"[a-z_.:]{,15}")
+"""Such a variable may also name something, as ROUTING_KEY=payments does."""
+
 PUBLIC_KEY = re.compile(r"(user|username|db|database|name|vhost)$", re.IGNORECASE)
 
 NO_SECRET = re.compile(
@@ -50,8 +53,10 @@ def _public_words(service: ComposeService) -> Iterator[str]:
 def _secrets(service: ComposeService) -> Iterator[tuple[str, str]]:
     """Yield each secret with a label for it."""
     for name in service.environment:
-        if SECRET_KEY.search(stem := name.removesuffix("_FILE")) or OTHER_SECRET_KEY.search(stem):
-            yield stem, service.variable(stem)
+        stem = name.removesuffix("_FILE")
+        value = service.variable(stem)
+        if SECRET_KEY.search(stem) or (OTHER_SECRET_KEY.search(stem) and not PLAIN_NAME.fullmatch(value)):
+            yield stem, value
 
     # `--requirepass x` becomes `--requirepass=x`, which is one of the embedded forms.
     command = re.sub(r"(--[\w-]+) +", r"\1=", " ".join(service.command))

@@ -160,8 +160,9 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
     others = {name: other for name, other in services.items() if other is not service}
     needs = [name for name, other in others.items() if other.name in service.conditions]
     uses = [name for name, other in others.items() if name in needs or _mentions(service, other)]
+    restarts = service.settings.get("restart", "no") != "no" or "restart_policy" in service.settings.get("deploy", {})
     table: TomlTable = {
-        "container": {"service": service.name, "needs": needs, "uses": uses},
+        "container": {"service": service.name, "needs": needs, "uses": uses, "restarts": restarts},
         "start_timeout": duration_text(max(START_TIMEOUT_S, _time_until_unhealthy_s(service))),
     }
     is_awaited = any(

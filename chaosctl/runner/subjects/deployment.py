@@ -82,7 +82,7 @@ class Deployment:
         ready_nodes: list[str] = []
         for nodes in self.parts.experiment.system.start_order():
             await self._prepare_start(ready_nodes)
-            await self.parts.members.start_all(nodes)
+            await self._start_group(nodes)
             if not self._can_go_on():
                 raise RunError(self._why_not_ready())
             ready_nodes += nodes
@@ -90,6 +90,9 @@ class Deployment:
 
     async def _prepare_start(self, ready_nodes: list[str]) -> None:
         """Do what must happen before the next nodes or the clients start."""
+
+    async def _start_group(self, nodes: list[str]) -> None:
+        await self.parts.members.start_all(nodes)
 
     def _can_go_on(self) -> bool:
         """Return whether the run continues without the nodes that failed to start."""

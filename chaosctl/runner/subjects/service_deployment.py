@@ -52,6 +52,7 @@ from chaosctl.services.linux.small_disk import enter_mount_namespace
 from chaosctl.services.linux.tcp_proxy import TcpProxy
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import MissingRequirement, RunError
+from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
     from chaosctl.runner.runtimes.processes import Processes
@@ -81,6 +82,23 @@ class ServiceDeployment(Deployment):
 
     async def _prepare_start(self, ready_nodes: list[str]) -> None:
         await self._carrier.prepare_start(ready_nodes)
+
+    async def _start_group(self, nodes: list[str]) -> None:
+        """Also wait for containers that exit at first, and rely on their `restart`."""
+        clock = self.parts.clock
+        deadlines_ns = {
+            node: clock.now_ns() + to_ns(service.start_timeout)
+            for name, service in self.parts.experiment.system.services.items()
+            for node in self.parts.placement.get(name, ())
+            if service.container and service.container.restarts
+        }
+        await super()._start_group(nodes)
+        failed = self.parts.members.start_failures
+
+        def may_still_start(node: str) -> bool:
+            return node in deadlines_ns and clock.now_ns() < deadlines_ns[node]
+
+        await clock.wait_while(lambda: bool(failed) and all(map(may_still_start, failed)))
 
     def _can_go_on(self) -> bool:
         """Require every node: a service that does not start is an error in the file, and no finding."""

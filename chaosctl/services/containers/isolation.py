@@ -69,7 +69,7 @@ class IsolatedProject:
             {
                 "name": self.name,
                 "services": services,
-                "networks": {name: {"labels": self.labels} for name in networks},
+                "networks": {name: {"labels": self.labels, "enable_ipv6": False} for name in networks},
                 "volumes": {name: {"labels": self.labels} for name in self.original.settings.get("volumes", ())},
             }
         )

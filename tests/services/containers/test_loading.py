@@ -119,6 +119,7 @@ def test_secrets_are_masked_but_no_word_that_results_show_anyway():
         "STRIPE_KEY": "sk_test_4eC39",
         "MAIL_URL": "smtp://me:hunter22@mail",
         "REQUIRE_TOKEN": "false",
+        "ROUTING_KEY": "orders",
     }
     services = {"db": {"image": "redis", "environment": environment, "command": "--requirepass sesame77"}}
     hide_project_secrets(read_project([write_project(services)], {}))

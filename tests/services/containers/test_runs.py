@@ -78,7 +78,7 @@ def test_a_lost_answer_to_a_commit_fails_only_the_shop_with_a_dual_write(bug, pr
 
     result = verdict_of("lost-answer.toml")
 
-    assert result["verdict"] == result["checks"]["effects"]["result"] == verdict, result["why"]
+    assert result["verdict"] == verdict, result["why"]
     assert "only-for-development" not in text_of_results()
     assert not things_of_chaosctl()
 
@@ -211,6 +211,16 @@ def test_a_project_that_does_not_start_says_why(settings, message):
     assert process.returncode == ExitCode.RUN_ERROR
     assert message in process.stderr
     assert not things_of_chaosctl()
+
+
+@pytest.mark.conformance
+def test_a_program_with_restart_may_exit_at_its_first_start():
+    command = f"test -e /tried || {{ touch /tried; exit 1; }}; {HTTP_SERVER['command'][2]}"
+    write_one_program(command=["sh", "-c", command], restart="on-failure")
+
+    result = verdict_of("chaos.toml", "--set", "duration=2s")
+
+    assert result["checks"]["effects"]["result"] == "pass"
 
 
 def test_without_an_engine_the_run_says_so(monkeypatch):
