@@ -31,8 +31,9 @@ from chaosctl.services.servers.postgresql_failover import (
     query_state,
 )
 from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, MicroOperation, SqlSystem, WriteKind
-from chaosctl.services.servers.system import SystemOptions
+from chaosctl.services.servers.system import Refused, SystemOptions
 from chaosctl.services.servers.tables import PostgreSqlDialect
+from chaosctl.support.errors import RunError
 
 if TYPE_CHECKING:
     from psycopg import Connection
@@ -140,10 +141,14 @@ class PostgreSql(SqlSystem):
         _initdb(data)
         single_user = [find_program("postgres"), "--single", "-F", "-D", str(data)]
         initialize_data_folder(data.parent, "postgres", [*single_user, "postgres"], "\n".join(SETUP_STATEMENTS))
-        if self.options.extensions:
-            creations = "\n".join(f'CREATE EXTENSION "{name}" CASCADE' for name in self.options.extensions)
-            command = [*single_user, "-c", "exit_on_error=on", APP_NAME]
-            initialize_data_folder(data.parent, "postgres", command, creations)
+        for name in self.options.extensions:
+            command = [*single_user, "--exit_on_error=on", APP_NAME]
+            try:
+                initialize_data_folder(
+                    data.parent, "postgres", command, f'CREATE EXTENSION IF NOT EXISTS "{name}" CASCADE'
+                )
+            except RunError as error:
+                raise Refused(f'options.extensions: PostgreSQL cannot create "{name}". Install its package.') from error
         if self.node.is_tested:
             statements = (*CREATE_TABLES, f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {APP_NAME}")
             initialize_data_folder(data.parent, "postgres", [*single_user, APP_NAME], "\n".join(statements))
