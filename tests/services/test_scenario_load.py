@@ -82,6 +82,7 @@ def test_a_copy_that_fails_early_counts_with_all_its_requests(run):
 def test_a_scenario_that_keeps_failing_after_a_fault_is_no_recovery(run, status):
     finished = run(f'system.environment.BUG="{status}"')
     assert finished.verdict.checks["progress"].result == "fail", finished.verdict.why
+    assert {call.invoked.f for call in workload_calls(finished.recording) if call.last.refused} == {"POST /taken"}
 
 
 def test_the_default_rate_fits_a_slow_application_and_an_overload_is_unknown(run):

@@ -3,6 +3,7 @@
 Metrics count the requests of the copies. Every copy counts with the same ones, which the warm-up has learned. Those
 that it did not send because it failed early count as failed, and further ones, such as retries and polls, are probes.
 Otherwise an outage would cost one request per copy, and a copy that polls for lost work would improve availability.
+A status 4xx counts as served only if the warm-up has seen it: many applications answer 401 when their database is down.
 
 Recovery looks at whole copies: after a fault, new ones must pass again at each replica. A copy stays with its replica.
 """
@@ -63,6 +64,7 @@ class Copies:
     hang_ns: int
     running_count: int = 0
     _usual_requests: Counter[str] = field(default_factory=Counter)
+    _usual_refusals: set[int] = field(default_factory=set)
     _max_length_s: float = float("inf")
 
     def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
@@ -134,11 +136,14 @@ class Copies:
     async def _serve(self, copy: Copy, node: str, *, is_probe: bool) -> _Course:
         """Pass on each request at once, until the copy ends or hangs."""
         course = _Course()
+        refusals = sorted(self._usual_refusals) if self.journal.has_begun else None
 
         async def pass_on(request: Request, *, is_extra: bool) -> None:
-            answer = await self.relay.send(request, node, is_probe=is_probe or is_extra)
-            if answer.is_error:
+            answer = await self.relay.send(request, node, is_probe=is_probe or is_extra, refusals=refusals)
+            if answer.response is None or answer.response.is_outage:
                 course.errors.append(f"{request.name} got {answer.status}")
+            elif answer.row.refused:
+                self._usual_refusals.add(answer.response.status)
             request.respond(answer.response)
 
         with trio.move_on_after(self._max_length_s) as time_limit:

@@ -45,8 +45,13 @@ class Relay:
         self._waiting: dict[int, trio.MemorySendChannel[Operation]] = {}
         clients.on_outcome.append(self._saw_outcome)
 
-    async def send(self, request: Request, node: str, *, is_probe: bool = False) -> Answer:
-        """Send a request once. Metrics ignore a probe."""
+    async def send(
+        self, request: Request, node: str, *, is_probe: bool = False, refusals: list[int] | None = None
+    ) -> Answer:
+        """Send a request once. Metrics ignore a probe.
+
+        `refusals` are the statuses with which a healthy application says "no" to a scenario. Default: nearly all 4xx.
+        """
         if request.http is None:
             row = await self._complete(Invocation(request.name, request.key, node=node, probe=is_probe))
             return Answer("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
@@ -55,8 +60,8 @@ class Relay:
         response_file = file.with_suffix(".response")
         file.write_bytes(msgspec.msgpack.encode(request.http))
         try:
-            files = {"file": str(file), "response_file": str(response_file)}
-            invocation = self._workload.of_scenario(request.name, request.key, node, files)
+            extra = {"file": str(file), "response_file": str(response_file), "refusals": refusals}
+            invocation = self._workload.of_scenario(request.name, request.key, node, extra)
             row = await self._complete(msgspec.structs.replace(invocation, probe=is_probe))
             # The adapter may have got a response that a fault has then kept from the client.
             has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))

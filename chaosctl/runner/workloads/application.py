@@ -53,10 +53,10 @@ class ApplicationWorkload(Workload):
         """Let `next` also choose copies of the scenario, for these nodes."""
         self._next_replica[SCENARIO] = cycle(nodes)
 
-    def of_scenario(self, name: str, copy_id: str, node: str, files: dict[str, str]) -> Invocation:
-        """Return the operation for a request of a scenario. The adapter finds the request itself in `files`."""
+    def of_scenario(self, name: str, copy_id: str, node: str, extra: Body) -> Invocation:
+        """Return the operation for a request of a scenario. `extra` names the file with the request itself."""
         self.refusals[name] = CONDITION_FAILED
-        return Invocation(name, copy_id, node=node, extra=files)
+        return Invocation(name, copy_id, node=node, extra=extra)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if not self._next_replica or (self.is_holding and random.random() > RATE_SHARE_WHILE_HOLDING):

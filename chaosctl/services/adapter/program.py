@@ -173,7 +173,8 @@ class ProgramWithEffects(Program):
         if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             raise Indeterminate(f"status {response.status}")
         if response.status >= HTTPStatus.BAD_REQUEST:
-            is_outage = response.status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
+            is_usual = operation["refusals"] is None or response.status in operation["refusals"]
+            is_outage = response.is_outage or not is_usual
             raise Refused(f"status {response.status}", None if is_outage else ErrorCode.PRECONDITION_FAILED)
         return str(operation["id"])
 

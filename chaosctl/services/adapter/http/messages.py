@@ -8,6 +8,7 @@ import re
 import zlib
 from collections.abc import Mapping
 from functools import lru_cache
+from http import HTTPStatus
 
 import httptools
 import msgspec
@@ -54,6 +55,12 @@ class Response(msgspec.Struct, frozen=True):
     @property
     def location(self) -> str | None:
         return self.headers.get(b"location")
+
+    @property
+    def is_outage(self) -> bool:
+        """Whether the status says that the server could not serve, whatever was asked."""
+        is_busy = self.status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
+        return is_busy or self.status >= HTTPStatus.INTERNAL_SERVER_ERROR
 
     @property
     def is_2xx(self) -> bool:
