@@ -93,7 +93,7 @@ class Outcome:
         target = self.target
         once = Reference(target, "once", "Without a fault" if self.way == "once" else "Sent once")
         if self.way == "once":
-            return [once, Reference(target, "twice", "Sent twice without a fault")] if self.is_sent_twice else [once]
+            return [Reference(target, "twice", "Sent twice without a fault"), once] if self.is_sent_twice else [once]
         if self.way == "twice" and target.is_idempotent:
             return [once]
 
