@@ -184,9 +184,8 @@ class Trials:
             trial.missed = planned.why_not_started
         if trial.missed or fault.extra_requests():  # A burst tests only the recovery.
             await outcome.read()
-            return outcome
-
-        trial.symptom = await self._wait_for_work(outcome)
+        else:
+            trial.symptom = await self._wait_for_work(outcome)
         trial.messages = [message.id for message in self.client.activity_since(outcome.since_ns)][
             :MAX_RECORDED_MESSAGES
         ]
@@ -283,7 +282,7 @@ class Trials:
         def may_come() -> bool:
             if planned.occurrence_count:
                 return False
-            is_unfinished = target.is_async and self.client.missing_since(outcome.since_ns, target.commits)
+            is_unfinished = target.is_async and self.client.missing_since(outcome.since_ns, target.work)
             return bool(is_unfinished) or self.client.silence_ns() < self.sampler.patience_ns
 
         await self.clock.wait_while(may_come, timeout_ns=self.sampler.patience_ns + 2 * self.client.wait_limit_ns)
@@ -372,10 +371,14 @@ class Trials:
             (last_targets if self._crashes_server(fault) else last_targets | {target.scenario: target}).values()
         )
 
+        has_said = False
+
         async def probe(timeout_ns: int) -> list[UnservedOperation]:
+            nonlocal has_said
             unserved = await self._probe(probes, timeout_ns)
-            if unserved:
-                self.say("The application has not recovered. chaosctl restarts its programs.")
+            if unserved and not has_said:
+                has_said = True
+                self.say("The application has not recovered yet. If it does not, chaosctl restarts its programs.")
             return unserved
 
         recovery = self.recovery

@@ -22,7 +22,7 @@ from chaosctl.faults.network.labelled import LabelledMessage, common_label
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.changes import Watcher
 from chaosctl.runner.application.scenario import Request
-from chaosctl.runner.trials.client import CLIENTS_NAME, QUIET_NS, MessageKind, TrialClient
+from chaosctl.runner.trials.client import QUIET_NS, MessageKind, TrialClient
 from chaosctl.runner.trials.walk import Diverged, Sample, Scenario, Target, Walk, Way
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS
@@ -160,17 +160,26 @@ class Sampler:
             scenario.steps = steps
 
     async def _sample_in_passing(self, target: Target, request: Request) -> None:
-        since_ns = self._clock.now_ns()
-        sample = await self._send_in_turn(target, [request], is_usual=True)
-        target.usual.append(sample)
+        target.usual.append(await self._send_in_turn(target, [request], is_usual=True))
         self._learn_labels(target.usual)
-        activity = [message for message in sample.messages if not self.client.is_background(message)]
-        self.client.raise_wait_limit(max((message.time_ns for message in activity), default=since_ns) - since_ns)
-
         commits = [self._commits_in(each) for each in target.usual]
         target.commits = [kind for kind in commits[0] if all(kind in others for others in commits)]
-        # One sample may have met something that the application does now and then.
-        target.is_async = 2 * sum(map(self._works_in_background, target.usual)) > len(target.usual)
+        target.work = [kind for kind in target.commits if self._is_visible(kind)]
+        target.is_async = any(self._works_in_background(target, sample) for sample in target.usual)
+        if len(target.usual) > 1:  # One sample may have met a stall.
+            self.client.raise_wait_limit(min(self._duration_ns(target, sample) for sample in target.usual))
+
+    def _is_visible(self, kind: MessageKind) -> bool:
+        """Return whether a commit may change something that trials compare, and not only a queue or a cache."""
+        queries = self.application.queries
+        return bool(self.application.experiment.expect.effects) or set(kind[:2]).isdisjoint(
+            queries.services_that_answer("backlog")
+        )
+
+    def _duration_ns(self, target: Target, sample: Sample) -> int:
+        """Return the time from a request to its answer, or to the end of its work."""
+        work_ns = [message.time_ns for message in sample.messages if self.client.kind_of(message) in target.work]
+        return max([sample.answers[0].row.time, *work_ns]) - sample.messages[0].time_ns
 
     async def _watch_idle(self, work_since_ns: int) -> None:
         """Wait until the work of the first runs has ended, and learn what the application does by itself."""
@@ -221,15 +230,20 @@ class Sampler:
         commits = [message for message in sample.messages if message.commits and not self.client.is_background(message)]
         return list(dict.fromkeys(map(self.client.kind_of, commits)))
 
-    def _works_in_background(self, sample: Sample) -> bool:
-        """Return whether a sample has a commit after its answer, or involves a program that nobody has called."""
-        activity = [message for message in sample.messages if not self.client.is_background(message)]
-        if any(message.commits and message.time_ns > sample.answers[0].row.time for message in activity):
-            return True
-        kinds = [(self.client.kind_of(message), message.is_answer) for message in activity]
-        involved = {service for kind, _ in kinds for service in kind[:2] if not self.client.is_server(service)}
-        called = {kind.dest for kind, is_answer in kinds if not is_answer and not self.client.is_server(kind.source)}
-        return bool(involved - called - {CLIENTS_NAME})
+    def _works_in_background(self, target: Target, sample: Sample) -> bool:
+        """Return whether some work comes after the answer, or from a program that nobody has called."""
+        client = self.client
+        activity = [
+            (message, client.kind_of(message)) for message in sample.messages if not client.is_background(message)
+        ]
+        called = {
+            kind.dest for message, kind in activity if not message.is_answer and not client.is_server(kind.source)
+        }
+        for message, kind in activity:
+            caller = kind.dest if message.is_answer else kind.source
+            if kind in target.work and (message.time_ns > sample.answers[0].row.time or caller not in called):
+                return True
+        return False
 
     # Samples on demand.
 
@@ -278,10 +292,10 @@ class Sampler:
             sent_ns = self._clock.now_ns()
             answers.append(await self.client.send(request, replica))
             request.respond(answers[-1].response)
-            is_known = is_usual and len(target.usual) > 1
+            is_known = is_usual and bool(target.usual)
             if is_known:
                 await self._clock.wait_while(
-                    lambda: bool(self.client.missing_since(sent_ns, target.commits)),  # noqa: B023 - used at once.
+                    lambda: bool(self.client.missing_since(sent_ns, target.work)),  # noqa: B023 - used at once.
                     timeout_ns=self.client.wait_limit_ns,
                 )
                 await self.client.wait_for_quiet(self.quiet_ns(target))

@@ -60,8 +60,10 @@ class Target:
     """In these it comes first. For most targets, those of "once" are the `usual` ones."""
     commits: list[MessageKind] = field(default_factory=list)
     """The lasting changes that it usually asks for or gets confirmed, in their order."""
+    work: list[MessageKind] = field(default_factory=list)
+    """Those of them that a trial can see the results of. A job that only fills a search index is not waited for."""
     is_async: bool = False
-    """Whether its work goes on after its answer, or in a worker."""
+    """Whether some of that work is done after its answer, or in a worker."""
 
     @property
     def status(self) -> str:
@@ -151,10 +153,10 @@ class Walk:
         self.has_met_error |= answer.is_error
         if target and target.is_async and answer.status == target.usual[-1].answers[0].status:
             await client.clock.wait_while(
-                lambda: bool(client.missing_since(since_ns, target.commits)),
+                lambda: bool(client.missing_since(since_ns, target.work)),
                 timeout_ns=work_timeout_ns or client.wait_limit_ns,
             )
-            if work_timeout_ns and (missing := client.missing_since(since_ns, target.commits)):
+            if work_timeout_ns and (missing := client.missing_since(since_ns, target.work)):
                 raise Diverged(f"{target.name} did not cause {missing[0]}", is_late_work=True)
         request.respond(answer.response)
         return answer.status

@@ -137,13 +137,16 @@ class Candidates:
         for site in self._some_reads():
             yield self._trial("reset", site)
 
-        # With one commit and nothing after it, there is nothing between which a crash or a delay could come.
-        if len(self._commits) > 1 or self.target.is_async or self.target.is_idempotent:
+        # A crash needs work on both sides of it. After the last commit, only the answer is lost.
+        work = [site for site in self._confirmations if site.message in self.target.work]
+        if self.target.is_async:
             handovers = [site for site, following in pairwise(self._confirmations) if site.callee != following.callee]
-            ranked = [*handovers, *deliveries, *unconfirmed, *_spread(self._confirmations, MAX_CRASHES)]
-            for program in dict.fromkeys(map(self._program_under_test, ranked)):
-                own_sites = [site for site in dict.fromkeys(ranked) if self._program_under_test(site) == program]
-                yield from (self._crash(program, site) for site in own_sites[:MAX_CRASHES])
+            ranked = [*handovers, *deliveries, *unconfirmed, *_spread(work, MAX_CRASHES)]
+        else:
+            ranked = _spread(work if self.target.is_idempotent else work[:-1], MAX_CRASHES // 2)
+        for program in dict.fromkeys(map(self._program_under_test, ranked)):
+            own_sites = [site for site in dict.fromkeys(ranked) if self._program_under_test(site) == program]
+            yield from (self._crash(program, site) for site in own_sites[:MAX_CRASHES])
         if self.target.is_async:
             yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
 

@@ -13,6 +13,7 @@ from typing import Protocol
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.trials import TrialRecord
 from chaosctl.experiment.suggestions import join_names
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.trials.client import CLIENTS_NAME, MessageKind, TrialClient
 from chaosctl.runner.trials.driver import Trials
@@ -192,7 +193,7 @@ class FaultSearch:
 
         sites: dict[tuple[MessageKind, int], Site] = {}
         for samples in [each for each in by_outcome.values() if len(each) >= SAMPLE_COUNT] or [usual_samples]:
-            for site in find_sites([sample.messages for sample in samples], sampler.client):
+            for site in find_sites([_messages_of(target, sample) for sample in samples], sampler.client):
                 sites.setdefault((site.message, site.nth), site)
             self._gaps += _unreachable_writes(target, samples, sites.values(), sampler.client)
         return list(sites.values())
@@ -251,12 +252,20 @@ class FaultSearch:
             self.notes.append(f"{heading}: {', '.join(listed[:MAX_NAMED])}{more}.")
 
 
+def _messages_of(target: Target, sample: Sample) -> list[LabelledMessage]:
+    """Return the messages at which a fault can change the result. Work that no trial can see is left out."""
+    answered_ns = sample.answers[0].row.time
+    return [message for message in sample.messages if target.is_async or message.time_ns <= answered_ns]
+
+
 def _unreachable_writes(target: Target, samples: list[Sample], sites: Iterable[Site], client: TrialClient) -> list[str]:
     """Return a gap for each link on which the request always commits with its ID something that no fault can aim at."""
     groups = {site.group for site in sites}
     unreachable = []
     for sample in samples:
-        commits = [each for each in messages_with_own_id(sample.messages) if each.commits and not each.is_answer]
+        commits = [
+            each for each in messages_with_own_id(_messages_of(target, sample)) if each.commits and not each.is_answer
+        ]
         kinds = (client.kind_of(message) for message in commits)
         unreachable.append(
             {kind[:2]: kind for kind in kinds if kind._replace(label=asked_label(kind.label)) not in groups}
