@@ -40,8 +40,9 @@ conformance: $(VENV)/.developer  ## The long tests: more seeds, every experiment
 databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: half an hour.
 	$(BIN)/python -m tests.services.backends.databases
 
-findings: $(VENV)/.developer  ## Reproduce published bugs of the installed servers. ONLY=redis selects some.
-	$(BIN)/python docs/write_findings.py $(ONLY)
+findings: $(VENV)/.developer  ## Reproduce bugs of the installed servers, of applications and of client libraries. ONLY=redis selects some.
+	$(BIN)/python docs/write_findings.py $(ONLY); servers=$$?; \
+		$(BIN)/python docs/write_application_findings.py $(ONLY) && exit $$servers
 
 docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs/ and results/ up to date.
 	$(BIN)/python docs/write_reference.py

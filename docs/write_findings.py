@@ -96,13 +96,13 @@ def _outcome(report: dict[str, Any]) -> str:
     return re.split(r"\.(?= |$)", failed[0])[0] if failed else "all checks passed"
 
 
-def write(row: list[str]) -> None:
+def write(row: list[str], table: re.Pattern[str] = TABLE, header: list[str] = HEADER) -> None:
     """Insert or replace an experiment's row in the table."""
     text = PAGE.read_text(encoding="utf-8")
-    rows = {line.split("|")[1].strip(): line for line in TABLE.findall(text)[0].splitlines()[2:]}
+    rows = {line.split("|")[1].strip(): line for line in table.findall(text)[0].splitlines()[2:]}
     rows[row[0]] = _line(row)
-    lines = [_line(HEADER), _line(["---"] * len(HEADER)), *(rows[key] for key in sorted(rows))]
-    PAGE.write_text(TABLE.sub(lambda _: "".join(f"{line}\n" for line in lines), text), encoding="utf-8")
+    lines = [_line(header), _line(["---"] * len(header)), *(rows[key] for key in sorted(rows))]
+    PAGE.write_text(table.sub(lambda _: "".join(f"{line}\n" for line in lines), text), encoding="utf-8")
 
 
 def _line(cells: list[str]) -> str:

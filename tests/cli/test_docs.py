@@ -27,6 +27,7 @@ from tests.conftest import IS_FULL
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "docs"))
 
+import write_application_findings
 import write_findings
 import write_reference
 import write_tables
@@ -76,7 +77,9 @@ def test_the_documentation_has_few_short_pages():
 
     # Generated tables, the commands of tables and claims, and the reference are looked up, not read.
     texts = [page.read_text("utf-8") for page in english_pages if page.name != "reference.md"]
-    prose = [write_tables.TABLE.sub("", write_findings.TABLE.sub("", text)) for text in texts]
+    prose = texts
+    for table in (write_tables.TABLE, write_findings.TABLE, write_application_findings.TABLE):
+        prose = [table.sub("", text) for text in prose]
     prose = [re.sub(r"\| `chaosctl .+\|$", "", text, flags=re.MULTILINE) for text in prose]
     assert sum(len(re.findall(r"[^\s|%]+", text)) for text in prose) <= MAX_WORDS
 
@@ -255,6 +258,14 @@ def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
 
 def test_the_reference_is_up_to_date():
     assert (DOCS / "reference.md").read_text("utf-8") == write_reference.reference(), "python docs/write_reference.py"
+
+
+def test_findings_in_applications_have_valid_files_and_a_row():
+    names = write_application_findings.findings()
+    for name in names:
+        load_file(write_application_findings.FOLDER / name / f"{name}.toml", catalogue())
+    table = write_application_findings.TABLE.findall((DOCS / "results.md").read_text("utf-8"))[0]
+    assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) == set(names), "make findings"
 
 
 def test_published_findings_name_their_source_and_a_control():

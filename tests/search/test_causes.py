@@ -28,8 +28,8 @@ def test_suspects_are_grouped_by_cause_with_the_worst_first():
         suspect("lost", "hook", stopped_before="POST /hook", crash="broker", request="POST /other"),
     ]
     assert {str(cause): len(group) for cause, group in group_by_cause(suspects).items()} == {
-        "POST /pay, lost before RPUSH jobs: hook": 2,
-        "POST /pay, lost before POST /hook: hook": 1,
+        "lost before RPUSH jobs: hook": 2,
+        "lost before POST /hook: hook": 1,
         "lost in a crash of broker: hook": 2,
         "POST /pay, doubled: mail": 1,
         "POST /pay, doubled: payments": 1,

@@ -92,7 +92,7 @@ def test_a_regression_test_fails_until_the_fix_and_a_finding_can_be_accepted():
         ("lost-count", "mariadb", "PUT /notes/*, race: totals"),
         ("stale-cache", "postgresql", "PUT /notes/*, scenario fails"),
         ("no-key", "postgresql", "PUT /notes/*, doubled: mail"),
-        ("drops-mail", "postgresql", "PUT /notes/*, lost before POST /mails: mail"),
+        ("drops-mail", "postgresql", "lost before POST /mails: mail"),
     ],
 )
 def test_each_bug_is_found_by_its_cause(bug, kind, cause):

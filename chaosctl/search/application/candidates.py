@@ -3,10 +3,11 @@
 The faults test *programs*, the services that run the user's code, and not databases or brokers. One request may cause
 200 messages, but inside a transaction a reset anywhere has the same effect. So the default plan has these trials:
 
-    reset   at each kind of commit and at its answer, and at the first and last read on each link
-    crash   of a program after it has committed or taken a job, and of each server once
-    delay   of a commit, so that a worker can act before it
-    race    the request is held before a write that may rely on an earlier read, while a second request runs
+    reset       at each kind of commit and at its answer, and at the first and last read on each link
+    crash       of a program after it has committed or taken a job, and of each server once
+    delay       of a commit, so that a worker can act before it
+    half-open   where a worker waits for a job
+    race        the request is held before a write that may rely on an earlier read, while a second request runs
 
 Each kind has a limit per request, except that every kind of commit gets a reset. `--thorough` tries every message.
 """
@@ -17,6 +18,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import NamedTuple, TypeVar
 
+from chaosctl.experiment.application import BURST_RESETS, OUTAGE_S
 from chaosctl.experiment.model import FaultTable, Race
 from chaosctl.experiment.system_text import why_it_forgets
 from chaosctl.experiment.values import TomlTable, duration_text
@@ -35,12 +37,6 @@ MIN_DELAY_S = 0.7
 
 LINK_RESET_S = 1.0
 """How long the connections of a link are reset, if no request always uses it."""
-
-OUTAGE = "10s"
-"""Longer than common clients retry."""
-
-BURST = 25
-"""More resets than a common pool has connections."""
 
 MAX_LOST_COMMITS = 8
 MAX_CRASHES = 4
@@ -83,7 +79,7 @@ class Candidate(NamedTuple):
             )
         if "from" in keys:
             return f"reset of {keys['from']} -> {keys['to']}"
-        return f"{BURST} resets" if "burst" in keys else self.kind
+        return f"{BURST_RESETS} resets" if "burst" in keys else self.kind
 
     def __str__(self) -> str:
         return f"{self.action} at {self.site} [{self.request}]" if self.site else f"{self.action} [{self.request}]"
@@ -149,6 +145,8 @@ class Candidates:
             yield from (self._crash(program, site) for site in own_sites[:MAX_CRASHES])
         if self.target.is_async:
             yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
+        # Whoever waits for work without a timeout never notices that its connection is gone.
+        yield from (self._trial("half-open", site) for site in {each.group[:2]: each for each in deliveries}.values())
 
     def races(self) -> Iterator[Candidate]:
         """Yield the races of the default plan."""
@@ -170,10 +168,10 @@ class Candidates:
         """Return a series of resets on a link, after which a pool that leaks is empty."""
         sites = [site for site in self.sites if site.message[:2] == (caller, callee)]
         writes = [site for site in sites if _writes(site)] or sites
-        return self._trial("reset", writes[0], burst=BURST) if sites else None
+        return self._trial("reset", writes[0], burst=BURST_RESETS) if sites else None
 
-    def crash_at_start(self, service: str) -> Candidate:
-        return self._crash(service, None)
+    def crash_at_start(self, service: str, *, is_outage: bool = False) -> Candidate:
+        return self._crash(service, None, is_outage=is_outage)
 
     def reset_of_link(self, caller: str, callee: str) -> Candidate:
         return self._trial("reset", None, **{"from": caller, "to": callee, "duration": duration_text(LINK_RESET_S)})
@@ -196,7 +194,7 @@ class Candidates:
                 yield self._trial("half-open", site)
                 if site.callee != program and not self._services[site.callee].stub:
                     yield self._crash(site.callee, site)
-                    yield self._trial("crash", site, target=site.callee, restart_after=OUTAGE)
+                    yield self._crash(site.callee, site, is_outage=True)
         yield from self._races_at([site for site in sites if self._can_hold(site)])
 
     # Choosing sites.
@@ -265,8 +263,9 @@ class Candidates:
     def _trial(self, kind: str, site: Site | None, **keys: object) -> Candidate:
         return Candidate(self.target.name, kind, site, tuple(keys.items()))
 
-    def _crash(self, service: str, site: Site | None) -> Candidate:
-        return self._trial("crash", site, target=service, restart_after=RESTART_AFTER)
+    def _crash(self, service: str, site: Site | None, *, is_outage: bool = False) -> Candidate:
+        restart_after = duration_text(OUTAGE_S) if is_outage else RESTART_AFTER
+        return self._trial("crash", site, target=service, restart_after=restart_after)
 
     def _delay(self, site: Site) -> Candidate:
         """Return a delay. That of a worker with replicas is long, so that its lease on a job may expire meanwhile."""

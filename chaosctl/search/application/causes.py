@@ -5,7 +5,7 @@ A *cause* has a name, which is also its key in `[expect.accept]`. The subjects t
     POST /pay, race: revenue                        whichever race, held wherever
     POST /pay, doubled: payments                    any fault can make a message come twice; the receiver is to blame
     POST /pay, half done: payments, receipts        the request is not atomic, wherever it was stopped
-    POST /pay, lost before RPUSH jobs: receipts     an acknowledged request can lose work in several places
+    lost before RPUSH jobs: receipts                acknowledged work can get lost in places that requests share
     lost in a crash of broker: receipts             the server is to blame, whatever the request
     lost in a crash of broker                       the same, for a Redis that is set up to forget
 
@@ -77,7 +77,7 @@ def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:
         link = f" between {candidate.site.caller} and {candidate.site.callee}" if candidate.site else ""
         name = f"{symptom.kind} after {candidate.action}" + ("" if candidate.crash_target else link)
     elif symptom.stopped_before:
-        name = f"{request}, lost before {symptom.stopped_before}"
+        name = f"lost before {symptom.stopped_before}"
     else:
         name = f"{request}, {symptom.kind}"
     return Cause(name, frozenset(symptom.subjects))

@@ -157,9 +157,7 @@ class FaultSearch:
         rest = _kinds_in_turns([candidate for candidate in dict.fromkeys(everything) if candidate not in short_plan])
         self.candidates = short_plan + rest if self._options.is_thorough else short_plan
         if rest and not self._options.is_thorough:
-            self.notes.append(
-                f"--thorough adds {len(rest)} trials: every message, half-open connections and long outages."
-            )
+            self.notes.append(f"--thorough adds {len(rest)} trials: each kind of fault at every message.")
 
     def _selected_targets(self, sampler: Sampler) -> list[Target]:
         targets = sampler.targets()
@@ -218,6 +216,13 @@ class FaultSearch:
             if service not in crashed and not (system.services[service].stub or system.services[service].leave_out):
                 crashes = filter(None, (each.crash_of(service) for each in async_first))
                 more.append(next(crashes, by_target[-1].crash_at_start(service)))
+
+        # Only a program that waits for work can give up for good. Some do so only if they are idle when it begins.
+        used_in_background = {kind.dest for kind in client.background_kinds}
+        for each in by_target:
+            used_in_background.update(site.message.source for site in each.sites if each.target.is_async)
+        for server in filter(client.is_server, sorted(used_in_background)):
+            more.append(async_first[0].crash_at_start(server, is_outage=True))
         return [candidate for candidate in more if candidate]
 
     # What is not compared.

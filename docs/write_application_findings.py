@@ -1,0 +1,118 @@
+"""Repeat the bugs in examples/findings/findings.toml, and write them into the second table of docs/results.md.
+
+    python docs/write_application_findings.py          # all
+    python docs/write_application_findings.py celery   # only those whose names contain this word
+
+Each version is installed into a folder of its own below .venv: with pip, with npm, or from conda-forge with micromamba.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from write_findings import ROOT, write
+
+from chaosctl.analysis.history.files.folder import safe_name
+
+FOLDER = ROOT / "examples" / "findings"
+TABLE = re.compile(r"(?<=<!-- application findings -->\n)(?:\|.*\n)*(?=<!-- end -->)")
+HEADER = ["experiment", "version", "finding", "control", "source"]
+
+
+class Finding(msgspec.Struct, forbid_unknown_fields=True):
+    """A table of findings.toml. It names its packages for one of the three installers."""
+
+    command: list[str]
+    shows: str
+    pip: list[str] = []
+    npm: list[str] = []
+    conda: list[str] = []
+    control: list[str] = []
+    source: str = ""
+
+    @property
+    def installer(self) -> str:
+        return sys.executable if self.pip else "npm" if self.npm else "micromamba"
+
+    def install(self, packages: list[str]) -> dict[str, str]:
+        """Install these packages unless they are there, and return the environment in which programs find them."""
+        prefix = ROOT / ".venv" / "findings" / safe_name(packages[0])
+        if not (prefix / "installed").exists():
+            for command in self._install_commands(prefix, packages):
+                subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+            (prefix / "installed").touch()
+        path = f"{prefix / 'bin'}{os.pathsep}{os.environ['PATH']}"
+        return os.environ | {"PATH": path, "NODE_PATH": str(prefix / "node_modules")}
+
+    def _install_commands(self, prefix: Path, packages: list[str]) -> Iterator[list[str]]:
+        if self.pip:
+            yield [sys.executable, "-m", "venv", "--without-pip", str(prefix)]
+            yield [sys.executable, "-m", "pip", "--python", str(prefix / "bin" / "python"), "install", "-qq", *packages]
+        elif self.npm:
+            yield ["npm", "install", "--silent", "--prefix", str(prefix), *packages]
+        else:
+            yield ["micromamba", "create", "--yes", "--prefix", str(prefix), "--channel", "conda-forge", *packages]
+
+
+def findings() -> dict[str, Finding]:
+    return msgspec.convert(tomllib.loads((FOLDER / "findings.toml").read_text("utf-8")), dict[str, Finding])
+
+
+def repeat(name: str, finding: Finding) -> list[str] | None:
+    """Run a finding and its control. Return its table row, or None if either ended unexpectedly."""
+    packages = finding.pip or finding.npm or finding.conda
+    verdict, sentences = _run(name, finding, packages)
+    shown = next((sentence for sentence in sentences if finding.shows in sentence), None)
+    if verdict != "fail" or shown is None:
+        return None
+    control = "none"
+    if finding.control:
+        if _run(name, finding, finding.control)[0] != "pass":
+            return None
+        control = f"`{finding.control[0]}`: pass"
+    source = f"[{'#'.join(finding.source.split('/')[-3::2])}]({finding.source})" if finding.source else "none known"
+    return [f"`{name}`", f"`{packages[0]}`", shown.replace("*", "\\*"), control, source]
+
+
+def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[str]]:
+    """Return the verdict on one version, and all sentences that explain it."""
+    print(f"{name}, {packages[0]} ...", end=" ", file=sys.stderr, flush=True)
+    command = [sys.executable, "-m", "chaosctl", *finding.command, "--json", str(FOLDER / name / f"{name}.toml")]
+    environment = finding.install(packages)
+    result = subprocess.run(command, cwd=ROOT, env=environment, check=False, capture_output=True, text=True)
+    if not result.stdout:
+        print(result.stderr.strip(), file=sys.stderr)
+        return "error", []
+    report: dict[str, Any] = json.loads(result.stdout)
+    summary = report if "findings" in report else report["verdict"]
+    print(f"{summary['verdict']}: {summary['why']}", file=sys.stderr)
+    details = [sentence for each in report.get("findings", ()) for sentence in (each["title"], *each["details"])]
+    return summary["verdict"], [*details, summary["why"]]
+
+
+def main(word: str = "") -> None:
+    """Repeat the findings whose names contain `word`. Exits with 1 if one ran and ended unexpectedly."""
+    missed = []
+    for name, finding in findings().items():
+        if word not in name:
+            continue
+        if not shutil.which(finding.installer):
+            print(f"{name} ... skipped: needs {finding.installer}", file=sys.stderr)
+        elif row := repeat(name, finding):
+            write(row, TABLE, HEADER)
+        else:
+            missed.append(name)
+    if missed:
+        sys.exit(f"not repeated: {', '.join(missed)}")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
