@@ -221,8 +221,8 @@ class FaultSearch:
         used_in_background = {kind.dest for kind in client.background_kinds}
         for each in by_target:
             used_in_background.update(site.message.source for site in each.sites if each.target.is_async)
-        for server in filter(client.is_server, sorted(used_in_background)):
-            more.append(async_first[0].crash_at_start(server, is_outage=True))
+        servers = filter(client.is_server, sorted(used_in_background))
+        more += [async_first[0].crash_at_start(server, is_outage=True) for server in servers]
         return [candidate for candidate in more if candidate]
 
     # What is not compared.
