@@ -74,8 +74,8 @@ class AttachedContainer:
         except OSError as error:
             abort(f"Docker cannot start its container: {error}")
         self._settings: dict[str, Any] = state["Config"]
-        # Not 127.0.0.1: a server may treat local clients differently, and some programs listen only at this address.
-        self._host = next(iter(anchor_state["NetworkSettings"]["Networks"].values()))["IPAddress"]
+        # Not 127.0.0.1: a server may treat local clients differently, and some programs listen only at one of these.
+        self._hosts = [network["IPAddress"] for network in anchor_state["NetworkSettings"]["Networks"].values()]
 
     def start_command(self) -> list[str]:
         return ["docker", "start", "--attach", self._container.name]
@@ -85,7 +85,7 @@ class AttachedContainer:
         for index, (port, address) in enumerate(self._listening.items()):
             real_port = port if index else self._container.server_port or port
             listener = socket.create_server(split_address(address), backlog=socket.SOMAXCONN)
-            _in_background(self._accept, listener, (self._host, real_port))
+            _in_background(self._accept, listener, real_port)
 
     def terminate(self) -> None:
         """Send the signal that `docker stop` would: SIGTERM, unless the image or the Compose file names another."""
@@ -115,21 +115,22 @@ class AttachedContainer:
         except TimeoutError:  # No fault ended the previous adapter: it gave up by itself.
             _docker("kill", self._container.name)
 
-    def _accept(self, listener: socket.socket, address: tuple[str, int]) -> None:
+    def _accept(self, listener: socket.socket, port: int) -> None:
         while True:
             client, _address = listener.accept()
-            _in_background(self._forward, client, address)
+            _in_background(self._forward, client, port)
 
-    def _forward(self, client: socket.socket, address: tuple[str, int]) -> None:
+    def _forward(self, client: socket.socket, port: int) -> None:
         with client:
-            try:
-                with anchor.new_socket(self._container.anchor_socket) as server:
-                    server.connect(address)
+            for host in self._hosts:
+                with suppress(OSError), anchor.new_socket(self._container.anchor_socket) as server:
+                    server.connect((host, port))
                     requests = _in_background(_copy, client, server)
                     _copy(server, client)
                     requests.join()
-            except OSError:  # Nothing listens. A reset says so sooner than a close.
-                client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    return
+            # Nothing listens. Closing with a linger time of 0 sends a reset, as a closed port would.
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 def _copy(source: socket.socket, dest: socket.socket) -> None:

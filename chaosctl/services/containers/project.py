@@ -160,7 +160,9 @@ class Containers:
         labels = dict(self.project.labels)
         volume = self._engine.create_volume(self.project.name, labels=labels)
         host_config = self._engine.create_host_config(binds=[f"{volume['Name']}:/copies"], network_mode="none")
-        container = self._engine.create_container(image, "true", labels=labels, host_config=host_config)
+        container = self._engine.create_container(
+            image, "true", name=f"{self.project.name}_copies", labels=labels, host_config=host_config
+        )
         with files.archive() as archive:
             self._engine.put_archive(container, "/copies", archive)
         return Path(volume["Mountpoint"])
