@@ -1,14 +1,16 @@
-"""An API hands each payment to Celery on Redis. Usage: tasks.py api PORT | worker.
-
-The worker keeps Celery's gossip and heartbeats, without which celery#8030 does not show.
-"""
+"""An API hands each payment to Celery on Redis. Usage: tasks.py api PORT | worker."""
 
 import os
 import sys
+from functools import partialmethod
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import redis
 from celery import Celery
+from kombu.transport.redis import QoS
+
+# A worker looks for unacknowledged tasks only every 100 s, and has no setting for that. This makes it 10 s.
+QoS.restore_visible = partialmethod(QoS.restore_visible, interval=1)
 
 app = Celery("tasks", broker=os.environ["BROKER_URL"])
 app.conf.task_acks_late = True
