@@ -121,7 +121,8 @@ class Trials:
             await self._require_samples(target, way)
             async with self.sampler.setting(target, way) as setting:
                 outcome = await self._send_into_fault(target, fault, setting, trial)
-                output = await self._go_on(outcome, setting) if not (trial.missed or trial.symptom) else None
+                is_unusual = trial.missed or trial.symptom or fault.extra_requests()
+                output = None if is_unusual else await self._go_on(outcome, setting)
         except Diverged as error:
             trial.missed = str(error)
             await self._recover(target)
@@ -396,7 +397,7 @@ class Trials:
             if self.is_broken
             else "The application was stuck until restarted.",
             details=[f"{failure.node} did not serve {failure.kind}: {failure.error}."],
-            doubt="" if failure.is_required else f"Its work may only be late. {LATE_ADVICE}",
+            doubt="" if failure.is_required else f"It may have sold out, or its work may be late. {LATE_ADVICE}",
         )
 
     async def _probe(self, targets: list[Target], timeout_ns: int) -> list[UnservedOperation]:
@@ -420,14 +421,16 @@ class Trials:
                 async with self.sampler.setting(target, "once", work_timeout_ns=work_timeout_ns) as setting:
                     (walk, _), (request,) = setting.walks[0], setting.requests
                     replica_count = len(self.client.replicas_for(request))
-                    status = await walk.pass_on(request, target, replica, work_timeout_ns=work_timeout_ns)
-                if status != target.status:
-                    node = self.client.replicas_for(request)[replica]
-                    return UnservedOperation(node, target.name, f"it got {status}", is_required=True)
+                    answer = await walk.pass_on(request, target, replica, work_timeout_ns=work_timeout_ns)
+                if answer.status != target.status:
+                    why = f"{target.name} got {answer.status} from {answer.row.node}"
+                    raise Diverged(why, is_refusal=answer.row.refused)
                 replica += 1
         except Diverged as error:
-            kind = "new requests completely" if error.is_late_work else "the scenario"
-            return UnservedOperation("The application", kind, str(error), is_required=not error.is_late_work)
+            # A long search may use up a stock. On new servers, a refusal so soon after a fault comes from that fault.
+            may_be_healthy = error.is_late_work or (error.is_refusal and not self.is_patient)
+            kind = "new requests completely" if error.is_late_work else "new requests"
+            return UnservedOperation("The application", kind, str(error), is_required=not may_be_healthy)
         return None
 
 

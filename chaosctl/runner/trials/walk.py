@@ -84,11 +84,15 @@ class Scenario:
 
 
 class Diverged(Exception):
-    """A copy did not go as the scenario does without faults. The text says how."""
+    """A copy did not go as the scenario does without faults. The text says how.
 
-    def __init__(self, why: str, *, is_late_work: bool = False) -> None:
+    A healthy application may do that too if it is late with its work, or refuses a request because it has sold out.
+    """
+
+    def __init__(self, why: str, *, is_late_work: bool = False, is_refusal: bool = False) -> None:
         super().__init__(why)
         self.is_late_work = is_late_work
+        self.is_refusal = is_refusal
 
 
 class Walk:
@@ -126,9 +130,9 @@ class Walk:
                 raise Diverged(f"the scenario did not get as far as {target.name}")
             is_reached = target in step
             for request, earlier in list(zip(requests, step, strict=True))[: first_position if is_reached else None]:
-                status = await self.pass_on(request, earlier, work_timeout_ns=work_timeout_ns)
-                if status != earlier.usual[-1].answers[0].status:
-                    raise Diverged(f"{earlier.name} got {status}")
+                answer = await self.pass_on(request, earlier, work_timeout_ns=work_timeout_ns)
+                if answer.status != earlier.usual[-1].answers[0].status:
+                    raise Diverged(f"{earlier.name} got {answer.status}", is_refusal=answer.row.refused)
             if is_reached:
                 return requests
 
@@ -145,7 +149,7 @@ class Walk:
 
     async def pass_on(
         self, request: Request, target: Target | None, replica: int = 0, *, work_timeout_ns: int = 0
-    ) -> str:
+    ) -> Answer:
         """Send a request, wait for the work that it usually causes, give the scenario its answer, and return that."""
         client = self._client
         since_ns = client.clock.now_ns()
@@ -159,7 +163,7 @@ class Walk:
             if work_timeout_ns and (missing := client.missing_since(since_ns, target.work)):
                 raise Diverged(f"{target.name} did not cause {missing[0]}", is_late_work=True)
         request.respond(answer.response)
-        return answer.status
+        return answer
 
     async def next_step(self) -> list[Request]:
         """Return the requests of the next step, or none at the end. Raises Diverged if the scenario hangs."""
