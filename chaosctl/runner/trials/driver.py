@@ -298,7 +298,7 @@ class Trials:
             recovery.has_timed_out = False  # Each trial gets the whole examination.
             unserved = await recovery.wait_or_restart(outcome.wait_for_work, recovery.work_timeout_ns)
             if unserved and unserved[0].is_required:
-                title = f"The work of {outcome.target.name} was stuck until chaosctl restarted the programs."
+                title = f"The work of {outcome.target.name} was stuck until restarted."
                 return Symptom(kind="stuck", title=title, details=[f"Until then, {unserved[0].error}."])
         else:
             # One bug often makes dozens of trials wait, and the whole time for each would only make a search slow.
