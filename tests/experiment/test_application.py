@@ -31,7 +31,7 @@ def test_examples_round_trip(name):
 
 
 def test_the_documentation_shows_the_example_as_it_is():
-    assert SHOP.read_text() in (ROOT / "docs/your-application.md").read_text()
+    assert (ROOT / "examples/tickets/tickets.toml").read_text() in (ROOT / "docs/your-application.md").read_text()
 
 
 def test_default_faults_reach_each_link_and_each_running_service():
