@@ -117,6 +117,7 @@ class Candidates:
         self._firsts = [site for site in self.sites if site.nth == 1]
         self._commits = [site for site in self._firsts if site.commits and not site.is_answer]
         self._confirmations = [site for site in self._firsts if site.commits and site.is_answer]
+        self.deliveries = [site for site in self._firsts if self._is_delivery(site)]
 
     # The default plan.
 
@@ -124,7 +125,7 @@ class Candidates:
         """Yield the faults of the default plan. Within each kind, those that find most bugs come first."""
         confirmed = {site.group for site in self._confirmations}
         unconfirmed = [site for site in self._commits if site.group not in confirmed]
-        deliveries = [site for site in self._firsts if self._is_delivery(site)]
+        deliveries = self.deliveries
         # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
         to_client = [site for site in self._firsts if site.message.dest == CLIENTS_NAME and self.target.is_idempotent]
         lost_commits = _spread(self._commits, MAX_LOST_COMMITS)
@@ -158,7 +159,7 @@ class Candidates:
         A server that forgets rather crashes when it hands work on. The client has been told by then that all is well.
         """
         forgets = why_it_forgets(service, self._services[service].kind, self._services[service].options)
-        deliveries = filter(self._is_delivery, self._firsts) if forgets else ()
+        deliveries = self.deliveries if forgets else ()
         sites = [
             site for site in (*deliveries, *self._confirmations, *self.sites) if service in (site.caller, site.callee)
         ]

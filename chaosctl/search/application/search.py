@@ -219,8 +219,7 @@ class FaultSearch:
 
         # Only a program that waits for work can give up for good. Some do so only if they are idle when it begins.
         used_in_background = {kind.dest for kind in client.background_kinds}
-        for each in by_target:
-            used_in_background.update(site.message.source for site in each.sites if each.target.is_async)
+        used_in_background.update(site.message.source for each in by_target for site in each.deliveries)
         servers = filter(client.is_server, sorted(used_in_background))
         more += [async_first[0].crash_at_start(server, is_outage=True) for server in servers]
         return [candidate for candidate in more if candidate]
