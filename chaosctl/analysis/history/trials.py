@@ -30,6 +30,8 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The tables, stubs and effects that are wrong."""
     stopped_before: str = ""
     """For lost work: the first of the request's usual writes that did not happen."""
+    is_traced: bool = False
+    """Whether the ID of a request shows it. Otherwise late work of an earlier trial could look the same."""
     doubt: str = ""
     """Why this may be no bug, and what to change. Empty if it is proven."""
 
@@ -80,7 +82,8 @@ def trials_of(recording: Recording) -> list[TrialRecord]:
 
 def symptom_in(traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Symptom | None:
     """Return the main way in which these traces break their contracts, if any."""
-    return next(_all_symptoms(traces, contracts), None)
+    symptom = next(_all_symptoms(traces, contracts), None)
+    return symptom and replace(symptom, is_traced=True)
 
 
 def _all_symptoms(traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Iterator[Symptom]:

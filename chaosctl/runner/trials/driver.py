@@ -10,6 +10,7 @@ Each has these steps:
 5. Send probes until every replica works again. If that fails, `Recovery` restarts the programs.
 """
 
+import math
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -384,12 +385,15 @@ class Trials:
 
         recovery = self.recovery
         recovery.has_timed_out &= not self.is_patient
-        timeout_ns = 2 * self.client.wait_limit_ns if recovery.has_timed_out else recovery.work_timeout_ns
+        is_hasty = (
+            recovery.has_timed_out
+        )  # One bug often causes dozens of outages, and only the first gets all the time.
+        timeout_ns = 2 * self.client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
         unserved = await recovery.wait_or_restart(probe, timeout_ns)
         if not unserved:
             return None
         self.is_broken = bool(await self._probe(probes, recovery.work_timeout_ns))
-        await self.watcher.forget_backlog()
+        await self._let_backlog_drain()
         failure = unserved[0]
         return Symptom(
             kind="stuck",
@@ -397,20 +401,35 @@ class Trials:
             if self.is_broken
             else "The application was stuck until restarted.",
             details=[f"{failure.node} did not serve {failure.kind}: {failure.error}."],
-            doubt="" if failure.is_required else f"It may have sold out, or its work may be late. {LATE_ADVICE}",
+            doubt=""
+            if failure.is_required and not is_hasty
+            else f"It may have sold out, or its work may be late. {LATE_ADVICE}",
         )
 
     async def _probe(self, targets: list[Target], timeout_ns: int) -> list[UnservedOperation]:
         """Send these targets to each replica, until all have their usual answers and work. This is a `Wait`."""
         deadline_ns = self.clock.now_ns() + timeout_ns
         work_timeout_ns = self.client.wait_limit_ns
+        has_failed = False
         while True:
             unserved = [failure for target in targets if (failure := await self._send_probes(target, work_timeout_ns))]
+            if not unserved and has_failed:
+                await self._let_backlog_drain()
             if not unserved or self.clock.now_ns() >= deadline_ns:
                 return unserved
+            has_failed = True
             await self.clock.sleep(BACKOFF_NS)
             if not unserved[0].is_required:  # Each round adds work for workers that are already behind.
                 work_timeout_ns = max(BACKOFF_NS, min(2 * work_timeout_ns, deadline_ns - self.clock.now_ns()))
+
+    async def _let_backlog_drain(self) -> None:
+        """Wait for the work of earlier probes while it shrinks. It would count as a change of the next trial."""
+        earlier_size = math.inf
+        while 0 < (size := sum((await self.watcher.backlog({}, ())).values())) < earlier_size:
+            earlier_size = size
+            await self.clock.sleep(self.client.wait_limit_ns)
+        await self.client.wait_for_quiet(self.sampler.patience_ns)
+        await self.watcher.forget_backlog()
 
     async def _send_probes(self, target: Target, work_timeout_ns: int) -> UnservedOperation | None:
         replica = 0

@@ -238,7 +238,7 @@ class Outcome:
         if earlier:
             lost = sorted({effect for trace in earlier for effect, count in trace.counts.items() if not count})
             title = f"Earlier requests lost their effects: {len(earlier)} had them before this fault."
-            return Symptom(kind="wiped", title=title, subjects=lost)
+            return Symptom(kind="wiped", title=title, subjects=lost, is_traced=True)
         return None if self.is_sent_twice else symptom_in(self.traces, self.sampler.application.contracts)
 
     def _wrong_changes(self) -> Symptom | None:

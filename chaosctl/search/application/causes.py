@@ -75,7 +75,8 @@ def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:
     request, _, _number = candidate.request.partition(" #")
     if symptom.kind in ("wiped", "stuck"):
         link = f" between {candidate.site.caller} and {candidate.site.callee}" if candidate.site else ""
-        name = f"{symptom.kind} after {candidate.action}" + ("" if candidate.crash_target else link)
+        fault = f"crash of {candidate.crash_target}" if candidate.crash_target else candidate.action + link
+        name = f"{symptom.kind} after {fault}"
     elif symptom.stopped_before:
         name = f"lost before {symptom.stopped_before}"
     else:

@@ -155,15 +155,17 @@ class _Result:
         else:
             note = "It did not happen again on new servers, so it needs an earlier fault or a rare order."
 
-        is_effect = set(suspect.symptom.subjects) & self._search_run.plan.experiment.expect.effects.keys()
-        kind = suspect.symptom.kind
-        if kind == "stuck":
-            is_proven = self._search_run.verdict.checks["progress"].result is Verdict.FAIL
+        symptom = suspect.symptom
+        if symptom.kind == "stuck":
+            is_proven = not symptom.doubt and self._search_run.verdict.checks["progress"].result is Verdict.FAIL
         else:  # A declared effect that happens twice or disappears is a bug, whichever faults have caused that.
-            is_proven = bool(is_effect) and kind in ("doubled", "wiped")
-        was_late = kind in ("lost", "half done") and not self._is_still_incomplete(group)
-        if is_cleared and not is_proven and (was_late or (len(group) == 1 and not is_effect and kind != "stuck")):
-            self.remarks.append(f"Not repeated on new servers, and probably late work: {suspect.symptom.title}")
+            is_proven = symptom.is_traced and symptom.kind in ("doubled", "wiped")
+        if symptom.kind in ("stuck", "lost", "half done"):
+            may_be_late_work = not self._is_still_incomplete(group)
+        else:
+            may_be_late_work = len(group) == 1 and not symptom.is_traced
+        if is_cleared and may_be_late_work and not is_proven:
+            self.remarks.append(f"Not repeated on new servers, and probably late work: {symptom.title}")
             return
         finding = _finding(cause, group, "fail" if is_proven else "unknown")
         self.findings.append(replace(finding, details=[*finding.details, note]))
