@@ -24,6 +24,7 @@ from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocumen
 from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.trials import trials_of
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.experiment.model import POWER_CUT
 from chaosctl.experiment.promises import PROMISES, promises_for
@@ -82,7 +83,9 @@ def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
     crashed = {node for row in run.recording.faults if row.kind == "crash" for node in row.targets}
     for name, service in run.experiment.system.services.items():
         if name in crashed and (why := why_it_forgets(name, service.kind, service.options)):
-            yield f'{why} To accept that, write promise = "no-durability" in [expect].'
+            # A promise removes the default crashes, but not the one that a regression test aims.
+            advice = "" if trials_of(run.recording) else ' To accept that, write promise = "no-durability" in [expect].'
+            yield why + advice
 
 
 def _broadcast_storm_hint(run: StoredRun) -> Iterator[str]:

@@ -173,6 +173,10 @@ class Containers:
         name = f"--project-name={self.project.name}"  # COMPOSE_PROJECT_NAME would outrank the name in the file.
         status, output = await self._owner.run_docker("compose", *options, name, *arguments, stdin=compose_file)
         if status:
+            # Without BuildKit, a failed build leaves the container of its last step, which has none of our labels.
+            for container in re.findall(r"---> Running in ([0-9a-f]{12})", output)[-1:]:
+                with suppress(OSError):
+                    self._engine.remove_container(container, v=True)
             raise RunError(with_last_lines(problem, output))
 
     def _start_anchors(self) -> None:

@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 import yaml
+from typer.testing import CliRunner
 
+from chaosctl.cli.app import app
 from chaosctl.experiment.compose.project import read_project
 from chaosctl.experiment.compose.secrets import hide_project_secrets
 from chaosctl.experiment.compose.servers import Login, access_to, kind_of
@@ -110,6 +112,25 @@ def test_what_could_touch_real_data_is_refused_all_at_once():
 
     for part in ("docker.sock", "network_mode: host", "privileged", 'external volume "real"', 'skip=["proxy"]'):
         assert part in str(error.value)
+
+
+def test_new_application_writes_a_valid_experiment_beside_a_compose_file():
+    write_project({"db": {"image": "postgres"}, "agent": {"image": "own", "pid": "host"}})
+
+    assert CliRunner().invoke(app, ["new", "application"]).exit_code == 0
+
+    system = load_file("chaos.toml", catalogue()).system
+    assert (system.node_names(), system.client_facing_services()) == (["api", "db"], ["api"])
+
+
+def test_a_compose_file_with_two_http_ports_asks_which_gets_the_requests():
+    file = write_project({"admin": {"image": "own", "ports": ["9000"]}})
+    scenario = 'workload.scenario=["true"]'
+    with pytest.raises(BadInput, match="which service gets the requests") as error:
+        load_file(file, catalogue(), [scenario])
+
+    answer = str(error.value).rpartition("--set ")[2].strip("'")
+    assert load_file(file, catalogue(), [scenario, answer]).system.client_facing_services() == ["admin"]
 
 
 def test_secrets_are_masked_but_no_word_that_results_show_anyway():

@@ -211,6 +211,7 @@ def test_a_project_that_does_not_start_says_why(settings, message):
     assert process.returncode == ExitCode.RUN_ERROR
     assert message in process.stderr
     assert not things_of_chaosctl()
+    assert not docker("ps", "--all", "--quiet", "--filter", "status=exited")
 
 
 @pytest.mark.conformance
