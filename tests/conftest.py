@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 from hypothesis import HealthCheck, settings
 
@@ -110,6 +111,11 @@ def is_as_expected(verdict: VerdictDocument, violates: Iterable[str] = ()) -> bo
         found = {name for name, check in verdict.checks.items() if check.result == "fail" or check.is_suspected}
         return bool(found) and found.issuperset(violates)
     return verdict.verdict == "unknown" and any(check.result == "pass" for check in verdict.checks.values())
+
+
+def ends_as(verdict: VerdictDocument, expected: str) -> bool:
+    """Return `is_as_expected` for a run that should end with this verdict, whatever its file expects."""
+    return is_as_expected(msgspec.structs.replace(verdict, expected=expected, as_expected=verdict.verdict == expected))
 
 
 def fails_given_time(check: str, recording: Recording) -> bool:

@@ -9,7 +9,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from chaosctl.analysis.history.calls import calls_of, workload_calls
 from chaosctl.cli.running import run_one
@@ -18,7 +17,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, RunError
-from tests.conftest import fails_given_time, is_as_expected
+from tests.conftest import ends_as, fails_given_time
 
 pytestmark = pytest.mark.processes
 
@@ -485,7 +484,7 @@ def test_a_wrong_file_ends_the_run_before_the_first_fault(run, override, message
 @pytest.mark.parametrize(("bug", "expected"), [("none", "pass"), ("ack-first", "fail")])
 def test_a_rabbitmq_consumer_loses_payments_only_if_it_acknowledges_first(run, bug, expected):
     verdict = run(CONSUMER, f"system.environment.BUG={bug}", servers=["mariadb", "rabbitmq"]).verdict
-    assert verdict.verdict == expected, verdict.why
+    assert ends_as(verdict, expected), verdict.why
 
 
 @pytest.mark.conformance
@@ -499,8 +498,8 @@ def test_an_example_is_as_expected(run, name, expected):
         pytest.importorskip("celery")
     result = run(EXAMPLES / f"{name}.toml", servers=["postgresql", "redis"])
     verdict = result.verdict
-    assert verdict.checks["effects"].result == expected, verdict.why
-    assert is_as_expected(replace(verdict, expected=expected, as_expected=verdict.verdict == expected)), verdict.why
+    assert verdict.checks["effects"].result == expected or verdict.checks["effects"].is_suspected, verdict.why
+    assert ends_as(verdict, expected), verdict.why
 
 
 @pytest.mark.conformance

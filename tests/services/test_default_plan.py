@@ -13,6 +13,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import step_rows, untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.units import NS_PER_S
+from tests.conftest import ends_as
 
 pytestmark = pytest.mark.processes
 
@@ -87,4 +88,4 @@ def test_an_ordinary_bug_is_found(tmp_path, kind, bug, nodes, check):
 @pytest.mark.parametrize("kind", OPERATIONS)
 def test_a_correct_service_passes(tmp_path, kind):
     verdict = run_service(tmp_path, kind, "none").verdict
-    assert verdict.verdict == "pass", verdict.why
+    assert ends_as(verdict, "pass"), verdict.why

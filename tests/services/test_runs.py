@@ -92,11 +92,12 @@ def test_only_majority_writes_survive_a_partition(run_example, name, valid):
 )
 def test_two_primaries_fail_the_checks(run_example, name, may_fail):
     """Which of the checks in `may_fail` fail depends on timing, but at least one must."""
-    checks = run_example(f"failover/{name}.toml", *DURATION_OVERRIDES).verdict.checks
+    verdict = run_example(f"failover/{name}.toml", *DURATION_OVERRIDES).verdict
 
-    failed = {check_name for check_name, check in checks.items() if check.result == "fail"}
+    failed = {check_name for check_name, check in verdict.checks.items() if check.result == "fail"}
     assert failed <= may_fail
-    assert bool(failed) == bool(may_fail)
+    # A busy machine may keep the second primary from taking over in time. The run must then not pass.
+    assert bool(failed) == bool(may_fail) or (verdict.disturbance and verdict.verdict == "unknown"), verdict.why
 
 
 @pytest.mark.thorough
