@@ -80,7 +80,7 @@ def differences(found: Changes, expected: Changes, measures: Collection[Measure]
 def _verb_phrases(kind: str, value: float | str, label: str) -> tuple[str, str]:
     """Return what a measure did, in the past and in the present tense."""
     if isinstance(value, str):
-        return f"became {value}", f"becomes {value}"
+        return f"ended as {value}", f"ends as {value}"
     size = f"{abs(value):.12g}"
     if kind == "effect" and value >= 0:
         times = {1: "once", 2: "twice"}.get(int(value), f"{size} times")
@@ -92,5 +92,5 @@ def _verb_phrases(kind: str, value: float | str, label: str) -> tuple[str, str]:
     noun = {"calls": "call", "rows": "row", "effect": "ID"}[kind]
     things = f"{size if value else 'no'} {plural(abs(value) or 1, noun)}"
     if kind == "calls":
-        return f"got {things} {label}".rstrip(), f"gets {things}"
+        return f"got {things} ({label})", f"gets {things}"
     return (f"lost {things}", f"loses {things}") if value < 0 else (f"gained {things}", f"gains {things}")

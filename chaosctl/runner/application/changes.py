@@ -21,6 +21,7 @@ from chaosctl.runner.application.queries import Queries
 from chaosctl.services.servers.queries import BacklogQuery, TablesQuery
 from chaosctl.services.servers.tables import DIGEST_MARK, TIME, Cell, Row, TablesReading
 from chaosctl.services.traffic.labels import AnswerKind
+from chaosctl.services.traffic.turns import REQUEST_LABEL
 from chaosctl.support.masking import mask
 from chaosctl.support.text import plural, shorten
 
@@ -144,7 +145,11 @@ class Watcher:
             self._effects = {name: len(ids) for name, ids in effects.effects.items()}
 
     def _calls(self) -> Counter[Measure]:
-        distinct_calls = {(call.dest, call.label, call.idempotency_key or call.id) for call in self._accepted_calls()}
+        """Count the calls to stubs. The turns of an unknown protocol count as one: a retry repeats some."""
+        distinct_calls = {
+            (call.dest, call.label, 0 if call.label == REQUEST_LABEL else call.idempotency_key or call.id)
+            for call in self._accepted_calls()
+        }
         return Counter(Measure("calls", self._stub_of_node[node], label) for node, label, _ in distinct_calls)
 
     def _accepted_calls(self) -> list[LabelledMessage]:

@@ -206,17 +206,17 @@ class Outcome:
         return next((f"chaosctl cannot see what is pending in {name}" for name in self._opaque_services()), "")
 
     def _opaque_services(self) -> Iterator[str]:
-        """Yield the services to which the request hands work, and whose queues cannot be read."""
-        sampler = self.sampler
-        queries = sampler.application.queries
+        """Yield the services to which the request hands work, and whose queues cannot be read.
+
+        A program that uses a database or a broker is taken to keep its work there.
+        """
+        client = self.sampler.client
+        queries = self.sampler.application.queries
         readable = {*queries.services_that_answer("tables"), *queries.services_that_answer("backlog")}
-        for sample in self.target.usual:
-            for message in sample.messages:
-                dest = sampler.client.kind_of(message).dest
-                if message.commits and not message.is_answer and dest not in readable:
-                    is_stub = sampler.client.system.services[dest].stub
-                    if not is_stub and not sampler.client.is_background(message):
-                        yield dest
+        readable |= {caller for caller, callee in client.links if callee in readable}
+        for _, dest, label in self.target.commits:
+            if asked_label(label) == label and dest not in readable and not client.system.services[dest].stub:
+                yield dest
 
     # The result.
 

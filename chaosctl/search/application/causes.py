@@ -51,9 +51,10 @@ class Suspect(NamedTuple):
     cause: Cause
 
     @property
-    def rank(self) -> tuple[bool, int, int]:
-        """Sorts the worst first."""
-        return bool(self.symptom.doubt), get_args(SymptomKind).index(self.symptom.kind), -len(self.symptom.subjects)
+    def rank(self) -> tuple[bool, int, int, bool]:
+        """Sorts the worst first, and then the most ordinary fault."""
+        severity = get_args(SymptomKind).index(self.symptom.kind)
+        return bool(self.symptom.doubt), severity, -len(self.symptom.subjects), self.candidate.kind == "half-open"
 
 
 def suspect_of(candidate: Candidate, symptom: Symptom, position: int, services: Mapping[str, ServiceTable]) -> Suspect:
@@ -73,8 +74,10 @@ def suspect_of(candidate: Candidate, symptom: Symptom, position: int, services: 
 
 def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:
     request, _, _number = candidate.request.partition(" #")
-    if symptom.kind in ("wiped", "stuck"):
-        link = f" between {candidate.site.caller} and {candidate.site.callee}" if candidate.site else ""
+    link = f" between {candidate.site.caller} and {candidate.site.callee}" if candidate.site else ""
+    if symptom.kind == "scenario fails":  # It has no subjects that could tell two bugs apart.
+        name = f"{request}, scenario fails after a {'race' if candidate.kind == 'race' else 'fault'}{link}"
+    elif symptom.kind in ("wiped", "stuck"):
         fault = f"crash of {candidate.crash_target}" if candidate.crash_target else candidate.action + link
         name = f"{symptom.kind} after {fault}"
     elif symptom.stopped_before:

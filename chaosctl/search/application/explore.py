@@ -73,7 +73,7 @@ def explore_application(
         tried=tried,
         findings=result.findings,
         accepted=list(result.describe_accepted()),
-        remarks=[*result.remarks, *_remarks_of(search)],
+        remarks=[*dict.fromkeys(result.remarks), *_remarks_of(search)],
         gaps=gaps,
         not_tested=[
             *search.notes,

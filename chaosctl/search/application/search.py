@@ -161,12 +161,15 @@ class FaultSearch:
 
     def _selected_targets(self, sampler: Sampler) -> list[Target]:
         targets = sampler.targets()
-        names = [target.name for target in targets]
+        selected = [] if self._options.only else targets
         for text in self._options.only:
-            if not any(text.lower() in name.lower() for name in names):
-                raise BadInput(f'--only: no request has "{text}" in its name. Valid: {join_names(names)}.')
-        only = self._options.only or ("",)
-        selected = [target for target in targets if any(text.lower() in target.name.lower() for text in only)]
+            # A whole name selects only itself, although a longer one may contain it.
+            matches = [each for each in targets if text in (each.name, each.label)]
+            matches = matches or [each for each in targets if text.lower() in each.name.lower()]
+            if not matches:
+                names = join_names([target.name for target in targets])
+                raise BadInput(f'--only: no request has "{text}" in its name. Valid: {names}.')
+            selected += [target for target in matches if target not in selected]
         self._note("Requests that --only leaves out", [target.name for target in targets if target not in selected])
         return selected
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.runner.trials.client import MessageKind, TrialClient
+from chaosctl.runner.trials.client import CLIENTS_NAME, MessageKind, TrialClient
 from chaosctl.services.traffic.labels import asked_label
 
 Messages = list[LabelledMessage]
@@ -50,6 +50,8 @@ class Site(NamedTuple):
         return MessageKind(self.caller, self.callee, asked_label(self.message.label))
 
     def __str__(self) -> str:
+        if self.message.dest == CLIENTS_NAME:
+            return f"the answer of {self.message.source} to the client"
         return f"{self.message} #{self.nth}" if self.nth > 1 else str(self.message)
 
 
