@@ -33,6 +33,9 @@ TIME_COLUMN = re.compile(r"(?i:(^|_)(at|time|ts|unix|date|duration|elapsed|ms))$
 MIN_TIMESTAMP = 1e9
 """A larger number is taken for a time in seconds since 1970, or in a finer unit."""
 
+MAX_READ_ATTEMPTS = 3
+"""A reading fails if a table has been dropped, as by a migration in the background. The next one lists them again."""
+
 MAX_VALUES_CHARS = 80
 
 _Parts = dict[tuple[str, int], list[tuple[str, Row]]]
@@ -132,7 +135,10 @@ class Watcher:
     async def _read_servers(self) -> None:
         self.error = ""
         for service, database in self._databases.items():
-            result = await self._queries.run(TablesQuery(database.token), service)
+            for _ in range(MAX_READ_ATTEMPTS):
+                result = await self._queries.run(TablesQuery(database.token), service)
+                if not result.error:
+                    break
             if result.error:
                 self.error = f"the tables of {service} cannot be read: {result.error}"
                 return

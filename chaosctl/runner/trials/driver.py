@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 import trio
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.changes import Measure
+from chaosctl.analysis.history.changes import Changes, Measure
 from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.history.trials import Symptom, TrialEnded, TrialRecord
@@ -72,6 +72,7 @@ class Trials:
     """Tells the user about a long wait."""
     _has_waited_in_vain: bool = False
     _rechecks: Counter[tuple[Target, Measure]] = field(default_factory=Counter)
+    _restart_changes: dict[str, Changes] = field(default_factory=dict)
     _passes_scenario: dict[tuple[Target, Way], bool] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -136,7 +137,7 @@ class Trials:
         ):
             trial.symptom = stuck
         elif trial.symptom and trial.symptom.kind != "stuck":
-            trial.symptom = await self._recheck(outcome, trial.symptom)
+            trial.symptom = await self._recheck(outcome, trial.symptom, fault)
         elif output is not None and await self._is_scenario_right(target, way):
             title = f"{target.name} had its usual answer and changes, but the scenario then failed."
             trial.symptom = Symptom(kind="scenario fails", title=title, details=output[-3:])
@@ -195,6 +196,8 @@ class Trials:
             trial.remark = "a stub got the same call again, with the same idempotency key"
         elif way != "once" and any(answer.is_error for answer in outcome.answers):
             trial.remark = "a race ends with a server error, but the data is right"
+        elif way == "twice" and outcome.has_extra_success:
+            trial.remark = "sent twice at once, it succeeds twice, and otherwise only once; but the data is right"
         return outcome
 
     async def _send_and_retry(self, outcome: Outcome, request: Request, planned: PlannedFault) -> str:
@@ -312,7 +315,7 @@ class Trials:
             return replace(symptom, doubt=f"It may be late: {outcome.doubt}. {LATE_ADVICE}")
         return symptom
 
-    async def _recheck(self, outcome: Outcome, symptom: Symptom) -> Symptom | None:
+    async def _recheck(self, outcome: Outcome, symptom: Symptom, fault: FaultTable) -> Symptom | None:
         """Take new samples, and return the symptom if they agree with the old ones in what is wrong."""
         target = outcome.target
         measures = [difference.measure for difference in outcome.differences()[1]]
@@ -321,7 +324,21 @@ class Trials:
             with suppress(Diverged):
                 for racer, way, _ in outcome.references():
                     await self.sampler.take(racer, way)
+        if fault.kind == "crash" and any(difference.is_surplus for difference in outcome.differences()[1]):
+            outcome.excuse(await self._changes_of_restart(fault))
         return (fresh := outcome.symptom()) and replace(fresh, doubt=symptom.doubt)
+
+    async def _changes_of_restart(self, crash: FaultTable) -> Changes:
+        """Return what the same crash changes without a request. Many programs write something when they start."""
+        if str(crash.target) not in self._restart_changes and not self._crashes_server(crash):
+            await self.client.wait_for_quiet()
+            await self.watcher.begin()
+            self.schedule.add(crash.model_copy(update={"when": None, "name": f"crash of {crash.target}, idle"}))
+            await self.clock.wait_while(self.schedule.is_busy)
+            await self.client.wait_for_restarts()
+            await self.clock.sleep(self.sampler.patience_ns)
+            self._restart_changes[str(crash.target)] = await self.watcher.read()
+        return self._restart_changes.get(str(crash.target), {})
 
     async def _go_on(self, outcome: Outcome, setting: Setting) -> list[str] | None:
         """Let the scenario go on if its answers are possible without a fault. Return its last output if it fails."""

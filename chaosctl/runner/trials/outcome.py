@@ -37,6 +37,8 @@ RETRY_COLUMN = re.compile(r"attempt|retr(y|ies)|tries|error|fail", re.IGNORECASE
 UNDECLARED_SETTLE_FACTOR = 3
 """Without `[expect.pending]`, missing work gets this many times the `settle` time: a program may retry from memory."""
 
+PRECONDITION_FAILED = "412"
+
 MAX_DETAILS = 4
 
 HOW_SENT = {"twice": "sent twice at once", "two-users": "sent by two users at once", "together": "sent together with"}
@@ -77,6 +79,7 @@ class Outcome:
     traces: list[Trace] = field(default_factory=list)
     """Those of new IDs, and of earlier ones that have lost an effect."""
     stopped_before: str = ""
+    excused_tables: set[str] = field(default_factory=set)
     doubt: str = ""
     """Why missing work may still come."""
 
@@ -85,6 +88,12 @@ class Outcome:
         """Whether the application may rightly have done the request twice."""
         is_repeated = self.way == "twice" or (self.way == "once" and len(self.answers) > 1)
         return is_repeated and not self.target.is_idempotent
+
+    @property
+    def has_extra_success(self) -> bool:
+        """Whether both requests of a race have succeeded, although one is refused in either order."""
+        is_refused_in_turn = all(each.way == self.way and each.success_count < 2 for each in self.references())
+        return self.way != "once" and is_refused_in_turn and all(answer.is_success for answer in self.answers)
 
     # What is allowed.
 
@@ -107,16 +116,30 @@ class Outcome:
 
     def differences(self) -> tuple[Reference, list[Difference]]:
         """Return the reference that the changes are closest to, and how they differ from it."""
-        measures, _ = self.sampler.measures(self.target)
+        measures = {each for each in self.sampler.measures(self.target)[0] if each.subject not in self.excused_tables}
         if self.way == "once":
             measures = {each for each in measures if each.kind == "calls" or not RETRY_COLUMN.search(each.detail)}
         references = self.references()
         if not any(answer.is_success for answer in self.answers) and not differences(self.changes, {}, measures):
             return references[0], []
-        compared = [(each, self._unexcused(differences(self.changes, each.changes, measures))) for each in references]
+        compared = [
+            (each, self._without_allowed_duplicates(differences(self.changes, each.changes, measures)))
+            for each in references
+        ]
         return min(compared, key=lambda pair: len(pair[1]))
 
-    def _unexcused(self, found: list[Difference]) -> list[Difference]:
+    def excuse(self, restart: Changes) -> None:
+        """Leave out the tables whose surplus is exactly what a restart adds without any request.
+
+        A worker that repeats all earlier jobs at each start is not excused: it adds more each time.
+        """
+        for difference in self.differences()[1]:
+            measure, found, expected = difference
+            is_in_table = measure.kind in ("rows", "amount")
+            if is_in_table and difference.is_surplus and float(found) - float(expected) == restart.get(measure):
+                self.excused_tables.add(measure.subject)
+
+    def _without_allowed_duplicates(self, found: list[Difference]) -> list[Difference]:
         """Leave out the duplicates that an effect with `times = "at-least-once"` allows, and what comes with them."""
         effects = self.sampler.application.experiment.expect.effects
         surplus = [each.measure for each in found if each.is_surplus and each.measure.kind == "effect"]
@@ -255,10 +278,10 @@ class Outcome:
         )
 
     def _impossible_answers(self) -> Symptom | None:
-        """Find two different requests that have both succeeded, although one is refused in either order."""
-        if self.way not in ("two-users", "together") or not all(answer.is_success for answer in self.answers):
+        """Find an extra success. For a double click that is harmless, except with a condition such as `If-Match`."""
+        if not self.has_extra_success:
             return None
-        if any(reference.success_count > 1 for reference in self.references()):
+        if self.way == "twice" and self.target.samples["twice"][-1].answers[-1].status != PRECONDITION_FAILED:
             return None
         title = f"{self.target.name}, {self._how_sent()}: both succeeded. One after the other, one is refused."
         return Symptom(kind="race", title=title, subjects=["answers"])

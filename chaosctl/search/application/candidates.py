@@ -13,6 +13,7 @@ Each kind has a limit per request, except that every kind of commit gets a reset
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
@@ -129,7 +130,9 @@ class Candidates:
         # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
         to_client = [site for site in self._firsts if site.message.dest == CLIENTS_NAME and self.target.is_idempotent]
         lost_commits = _spread(self._commits, MAX_LOST_COMMITS)
-        for site in dict.fromkeys([*self._confirmations, *unconfirmed, *lost_commits, *deliveries, *to_client]):
+        sizes = Counter(site.exchange for site in self.sites if _writes(site))  # The largest one is the main work.
+        lost_answers = sorted(self._confirmations, key=lambda site: -sizes[site.exchange])
+        for site in dict.fromkeys([*lost_answers, *unconfirmed, *lost_commits, *deliveries, *to_client]):
             yield self._trial("reset", site)
         for site in self._some_reads():
             yield self._trial("reset", site)

@@ -30,6 +30,9 @@ from chaosctl.support.units import NS_PER_S
 LOG_INTERVAL_NS = 20 * NS_PER_S
 """Progress is printed this often, for logs without a terminal."""
 
+ENOUGH_MINUTES = 5
+"""A default search that has several suspects ends after this time."""
+
 MAX_NAMED = 4
 """How many names a note lists."""
 
@@ -116,6 +119,12 @@ class FaultSearch:
             return "--limit was reached"
         if self._options.seconds is not None and runner.clock.now_ns() >= self._options.seconds * NS_PER_S:
             return "--time was over"
+        # The verdict hardly depends on the rest by now. But accepted findings must not keep a search from passing.
+        is_default = self._options.seconds is None and not self._options.is_thorough
+        is_long = runner.clock.now_ns() >= ENOUGH_MINUTES * 60 * NS_PER_S
+        suspects = sum(trial.symptom is not None and not trial.symptom.doubt for trial in self.trials.values())
+        if is_default and is_long and suspects > 1 and not self._plan.experiment.expect.accept:
+            return f"there were suspects after {ENOUGH_MINUTES} min. Go on with --only, or with --time 1h"
         return None
 
     def _status(self, candidate: Candidate | None) -> str:
