@@ -13,7 +13,7 @@ def why_it_forgets(name: str, kind: str | None, options: Mapping[str, object]) -
     """Return why a server loses what it has acknowledged when it crashes, or None if it should not."""
     if kind != "redis" or options.get("sync") != "default":
         return None
-    return f"{name} is a Redis without `--appendonly yes`, so a crash loses the jobs that it has acknowledged."
+    return f"{name} is a Redis without `appendonly yes`, so a crash loses the jobs that it has acknowledged."
 
 
 def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:

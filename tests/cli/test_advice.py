@@ -38,11 +38,12 @@ PRINTED_BY = COMMAND_FILES | {
 """The commands that print the messages of a file or folder. Any command may print the others."""
 
 FILES_WITH_FOREIGN_OPTIONS = (
+    "experiment/compose/starter.py",
     "experiment/examples.py",
     "services/",
     "pytest_plugin.py",
 )
-"""Their options belong to servers, example services, Docker and pytest."""
+"""Their options belong to servers, example services, curl, Docker and pytest."""
 
 
 def find_messages(node):

@@ -4,15 +4,16 @@ import pytest
 
 from chaosctl.analysis.history.changes import Measure, differences
 from chaosctl.analysis.history.trials import Symptom
+from chaosctl.experiment.model import ServiceTable
 from chaosctl.faults.network.labelled import common_label, has_label
 from chaosctl.search.application.candidates import Candidate
-from chaosctl.search.application.causes import Suspect, cause_of, group_by_cause
+from chaosctl.search.application.causes import group_by_cause, suspect_of
 
 
 def suspect(kind, *subjects, request="POST /pay", stopped_before="", crash=None):
     candidate = Candidate(request, "crash" if crash else "reset", None, (("target", crash),) if crash else ())
     symptom = Symptom(kind=kind, title="", subjects=list(subjects), stopped_before=stopped_before)
-    return Suspect(candidate, symptom, 0, cause_of(candidate, symptom, servers=["broker"]))
+    return suspect_of(candidate, symptom, 0, {"broker": ServiceTable(kind="redis")})
 
 
 def test_suspects_are_grouped_by_cause_with_the_worst_first():

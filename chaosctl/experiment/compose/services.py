@@ -67,7 +67,8 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         diagnostics.add(("system", "services", name), f"{problem} {advice}", at_key=True)
     for name, service in services.items():
         for setting in unsafe_settings(service, project):
-            advice = f"Change that in a second Compose file, or leave it out: --set 'system.skip=[{toml_text(name)}]'"
+            setting = f"chaosctl explore --set 'system.skip=[{toml_text(name)}]' ..."
+            advice = f"Change that in a second Compose file, or leave it out: {setting}"
             diagnostics.add(("system", "compose"), f"{service.name} {setting}, so it could touch real data. {advice}")
     diagnostics.raise_if_any()
 
@@ -249,7 +250,7 @@ def _add_http_addresses(
         tables[name]["ready"] = address
         return
     found = join_names([f"{name} at {address}" for name, address in choices]) if choices else "no published port"
-    setting = f"--set 'system.services.{name}.ready={address}'"
+    setting = f"chaosctl explore --set 'system.services.{name}.ready={address}' ..."
     diagnostics.add(("system", "compose"), f"which service gets the requests? Found: {found}. Say it with {setting}")
     diagnostics.raise_if_any()
 

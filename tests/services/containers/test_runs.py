@@ -138,7 +138,7 @@ def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accep
     (finding,) = json.loads(chaosctl("explore", "compose.yaml", "--json", *command).stdout)["findings"]
 
     assert finding["cause"] == "lost in a crash of job-queue"
-    assert "without `--appendonly yes`" in finding["details"][0]
+    assert "without `appendonly yes`" in finding["details"][0]
     assert chaosctl("run", finding["file"]).returncode == ExitCode.REGRESSED
     accept = f'expect.accept."{finding["cause"]}"=known'
     assert chaosctl("explore", "compose.yaml", "--set", accept, *command).returncode == ExitCode.PASSED
