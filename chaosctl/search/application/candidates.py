@@ -67,17 +67,17 @@ class Candidate(NamedTuple):
         return next((str(value) for key, value in self.keys if key == "target"), None)
 
     @property
+    def is_outage(self) -> bool:
+        return dict(self.keys).get("restart_after", RESTART_AFTER) != RESTART_AFTER
+
+    @property
     def action(self) -> str:
         """The fault in a few words, without its place."""
         keys = dict(self.keys)
         if self.kind == "race":
             return f"race ({keys['race']}), held"
         if self.kind == "crash":
-            return (
-                f"crash of {self.crash_target}"
-                if keys["restart_after"] == RESTART_AFTER
-                else f"outage of {self.crash_target}"
-            )
+            return f"{'outage' if self.is_outage else 'crash'} of {self.crash_target}"
         if "from" in keys:
             return f"reset of {keys['from']} -> {keys['to']}"
         return f"{BURST_RESETS} resets" if "burst" in keys else self.kind

@@ -301,5 +301,6 @@ def _kinds_in_turns(candidates: list[Candidate]) -> list[Candidate]:
     """Let the kinds of trials take turns, so that a search that is cut short has tried each."""
     by_kind: defaultdict[str, list[Candidate]] = defaultdict(list)
     for candidate in dict.fromkeys(candidates):
-        by_kind[candidate.kind].append(candidate)
+        # An outage comes early. Some clients give up only at their first reconnection, as in celery#8030.
+        by_kind[candidate.kind].insert(0 if candidate.is_outage and not candidate.site else len(candidates), candidate)
     return _in_turns(list(by_kind.values()))
