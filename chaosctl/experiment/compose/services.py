@@ -67,8 +67,8 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         diagnostics.add(("system", "services", name), f"{problem} {advice}", at_key=True)
     for name, service in services.items():
         for setting in unsafe_settings(service, project):
-            setting = f"chaosctl explore --set 'system.skip=[{toml_text(name)}]' ..."
-            advice = f"Change that in a second Compose file, or leave it out: {setting}"
+            command = f"chaosctl explore --set 'system.skip=[{toml_text(name)}]' ..."
+            advice = f"Change that in a second Compose file, or leave it out: {command}"
             diagnostics.add(("system", "compose"), f"{service.name} {setting}, so it could touch real data. {advice}")
     diagnostics.raise_if_any()
 
