@@ -85,7 +85,8 @@ class Confirmation:
 
         async def search(runner: Trials) -> None:
             runner.say = self.progress.say
-            for cause, group in groups.items():
+            # Races come last. They leave wrong data, and a program that repairs it when it starts would get the blame.
+            for cause, group in sorted(groups.items(), key=lambda item: item[1][0].candidate.kind == "race"):
                 await self._repeat_group(runner, cause, group)
 
         self.progress.say("Starting new servers, to repeat the suspects there.")
