@@ -6,12 +6,15 @@ from chaosctl.analysis.history.changes import Measure, differences
 from chaosctl.analysis.history.trials import Symptom
 from chaosctl.experiment.model import ServiceTable
 from chaosctl.faults.network.labelled import common_label, has_label
+from chaosctl.runner.trials.client import MessageKind
 from chaosctl.search.application.candidates import Candidate
-from chaosctl.search.application.causes import group_by_cause, suspect_of
+from chaosctl.search.application.causes import blame_resets_first, group_by_cause, suspect_of
+from chaosctl.search.application.sites import Site
 
 
-def suspect(kind, *subjects, request="POST /pay", stopped_before="", crash=None):
-    candidate = Candidate(request, "crash" if crash else "reset", None, (("target", crash),) if crash else ())
+def suspect(kind, *subjects, request="POST /pay", stopped_before="", crash=None, answer_to=None):
+    site = answer_to and Site(MessageKind("broker", "worker", f"answer to {answer_to}"), 1, True, True, True, (0, 0))
+    candidate = Candidate(request, "crash" if crash else "reset", site, (("target", crash),) if crash else ())
     symptom = Symptom(kind=kind, title="", subjects=list(subjects), stopped_before=stopped_before)
     return suspect_of(candidate, symptom, 0, {"broker": ServiceTable(kind="redis")})
 
@@ -37,6 +40,19 @@ def test_suspects_are_grouped_by_cause_with_the_worst_first():
         "POST /pay, half done: log, payments": 2,
     }
     assert [group[0].symptom.kind for group in group_by_cause(suspects).values()][::2] == ["lost", "lost", "doubled"]
+
+
+def test_a_server_is_not_blamed_for_what_a_reset_at_the_same_message_loses_too():
+    suspects = [
+        suspect("lost", "hook", stopped_before="POST /hook", crash="broker", answer_to="BRPOP"),
+        suspect("lost", "hook", stopped_before="POST /hook", answer_to="BRPOP"),
+        suspect("lost", "hook", stopped_before="POST /hook", crash="broker", answer_to="LPUSH"),
+    ]
+    assert [each.cause.name for each in blame_resets_first(suspects)] == [
+        "lost before POST /hook",
+        "lost before POST /hook",
+        "lost in a crash of broker",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ A *cause* has a name, which is also its key in `[expect.accept]`. The subjects t
 Trials with the same name before the colon are one finding if their subjects overlap.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple, get_args
 
 from msgspec.structs import replace
@@ -70,6 +70,21 @@ def suspect_of(candidate: Candidate, symptom: Symptom, position: int, services: 
             candidate, replace(symptom, details=[why, *symptom.details]), position, Cause(cause.name, frozenset())
         )
     return Suspect(candidate, symptom, position, cause)
+
+
+def blame_resets_first(suspects: Sequence[Suspect]) -> list[Suspect]:
+    """Give a crash the cause of a reset at the same message, if that reset lost the same work.
+
+    A crash also loses the message that is held. If that alone does the damage, the server is not to blame.
+    """
+
+    def loss(suspect: Suspect) -> tuple[object, ...]:
+        candidate, symptom = suspect.candidate, suspect.symptom
+        return candidate.request, candidate.site, symptom.kind, symptom.stopped_before, suspect.cause.subjects
+
+    resets = [each for each in suspects if each.candidate.kind == "reset" and each.candidate.site]
+    causes = {loss(each): each.cause for each in resets if each.symptom.kind == "lost"}
+    return [each._replace(cause=causes.get(loss(each), each.cause)) for each in suspects]
 
 
 def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:

@@ -25,7 +25,7 @@ from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.trials.driver import Trials
 from chaosctl.search.application.candidates import Candidate
-from chaosctl.search.application.causes import Cause, Suspect, suspect_of
+from chaosctl.search.application.causes import Cause, Suspect, blame_resets_first, suspect_of
 from chaosctl.search.application.search import Progress
 from chaosctl.support import masking
 from chaosctl.support.error_messages import converting_errors
@@ -56,11 +56,12 @@ class ApplicationFile(NamedTuple):
 
     def suspects(self, candidates: Sequence[Candidate], trials: Sequence[TrialRecord]) -> list[Suspect]:
         """Return those of these trials that went wrong."""
-        return [
+        suspects = [
             suspect_of(candidate, trial.symptom, position, self.experiment.system.services)
             for position, (candidate, trial) in enumerate(zip(candidates, trials, strict=False))
             if trial.symptom
         ]
+        return blame_resets_first(suspects)
 
 
 @dataclass
