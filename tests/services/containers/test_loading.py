@@ -1,6 +1,7 @@
 """What an experiment takes from a Compose file. Compose reads each file, but no container starts."""
 
 import os
+import shlex
 from pathlib import Path
 
 import pytest
@@ -129,7 +130,7 @@ def test_a_compose_file_with_two_http_ports_asks_which_gets_the_requests():
     with pytest.raises(BadInput, match="which service gets the requests") as error:
         load_file(file, catalogue(), [scenario])
 
-    answer = str(error.value).rpartition("--set ")[2].strip("'")
+    answer = shlex.split(str(error.value).rpartition("--set ")[2])[0]
     assert load_file(file, catalogue(), [scenario, answer]).system.client_facing_services() == ["admin"]
 
 
