@@ -8,7 +8,7 @@ from chaosctl.experiment.model import ServiceTable
 from chaosctl.faults.network.labelled import common_label, has_label
 from chaosctl.runner.trials.client import MessageKind
 from chaosctl.search.application.candidates import Candidate
-from chaosctl.search.application.causes import blame_resets_first, group_by_cause, suspect_of
+from chaosctl.search.application.causes import blame_resets_first, explained_by_late_work, group_by_cause, suspect_of
 from chaosctl.search.application.sites import Site
 
 
@@ -53,6 +53,22 @@ def test_a_server_is_not_blamed_for_what_a_reset_at_the_same_message_loses_too()
         "lost before POST /hook",
         "lost in a crash of broker",
     ]
+
+
+@pytest.mark.parametrize(
+    ("trials", "late", "explained"),
+    [
+        ([("race", "seats")], {0}, []),
+        ([("doubled", "mail")], {0}, []),
+        ([("lost", "mail")], set(), []),
+        ([("lost", "mail")], {0}, [0]),
+        ([("lost", "mail"), ("doubled", "mail"), ("doubled", "payments")], set(), [0, 1]),
+        ([("doubled", "mail"), ("lost", "mail")], set(), []),
+    ],
+)
+def test_a_suspect_that_does_not_happen_again_is_excused_only_by_work_that_was_seen_to_be_late(trials, late, explained):
+    cleared = [suspect(*trial)._replace(position=position) for position, trial in enumerate(trials)]
+    assert [each.position for each in explained_by_late_work(cleared, late)] == explained
 
 
 @pytest.mark.parametrize(

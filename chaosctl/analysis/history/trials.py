@@ -50,6 +50,8 @@ class TrialRecord(msgspec.Struct, kw_only=True, omit_defaults=True):
     answers: list[str] = []
     """The status of each request that was sent, the retries included."""
     symptom: Symptom | None = None
+    was_late: bool = False
+    """Whether missing work came in the end, but so late that a search might have taken it for lost."""
     remark: str = ""
     """What was unusual but allowed."""
     messages: list[int] = []

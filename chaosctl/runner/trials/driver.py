@@ -189,6 +189,7 @@ class Trials:
             await outcome.read()
         else:
             trial.symptom = await self._wait_for_work(outcome)
+            trial.was_late = outcome.was_late and not trial.symptom
         trial.messages = [message.id for message in self.client.activity_since(outcome.since_ns)][
             :MAX_RECORDED_MESSAGES
         ]

@@ -82,6 +82,8 @@ class Outcome:
     excused_tables: set[str] = field(default_factory=set)
     doubt: str = ""
     """Why missing work may still come."""
+    was_late: bool = False
+    """Whether work was missing after half of the silence for which a search waits."""
 
     @property
     def is_sent_twice(self) -> bool:
@@ -174,6 +176,7 @@ class Outcome:
                 changed_ns = now_ns
             symptom = self.symptom()
             is_final = symptom is None or symptom.kind in ("doubled", "race")
+            self.was_late |= not is_final and now_ns - changed_ns >= self._search_patience_ns() // 2
             self.doubt = sampler.watcher.error or ("" if is_final else self._why_work_may_come(backlog))
             patience_ns = self._patience_ns(is_final=is_final, has_backlog=bool(backlog))
             stalled_ns = lost_to_delays_ns(
@@ -206,10 +209,13 @@ class Outcome:
         if is_final and has_backlog:  # It may repeat something.
             return sampler.application.timeout_ns if expect.pending else settle_ns
         if is_final or not self.is_patient:
-            return sampler.patience_ns + AFTERMATH_NS if self.target.is_async else AFTERMATH_NS
+            return self._search_patience_ns()
         if expect.deadline:
             return to_ns(expect.deadline)
         return settle_ns if expect.pending or not self.target.is_async else UNDECLARED_SETTLE_FACTOR * settle_ns
+
+    def _search_patience_ns(self) -> int:
+        return self.sampler.patience_ns + AFTERMATH_NS if self.target.is_async else AFTERMATH_NS
 
     def _why_work_may_come(self, backlog: dict[str, float]) -> str:
         """Return the sign that missing work is only late, or "" if there is none."""

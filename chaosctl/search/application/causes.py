@@ -12,7 +12,8 @@ A *cause* has a name, which is also its key in `[expect.accept]`. The subjects t
 Trials with the same name before the colon are one finding if their subjects overlap.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
+from itertools import product
 from typing import NamedTuple, get_args
 
 from msgspec.structs import replace
@@ -85,6 +86,21 @@ def blame_resets_first(suspects: Sequence[Suspect]) -> list[Suspect]:
     resets = [each for each in suspects if each.candidate.kind == "reset" and each.candidate.site]
     causes = {loss(each): each.cause for each in resets if each.symptom.kind == "lost"}
     return [each._replace(cause=causes.get(loss(each), each.cause)) for each in suspects]
+
+
+def explained_by_late_work(cleared: Sequence[Suspect], late: Container[int]) -> list[Suspect]:
+    """Of the suspects that did not go wrong again, return those for which late work is the proven explanation.
+
+    `late` has the positions of the trials whose work is known to come late. Work has also come late if one trial lacked
+    it and a later one had too much of it. Any other suspect may be a bug that needs a rare order.
+    """
+    lacking = [each for each in cleared if each.symptom.kind in ("stuck", "lost", "half done")]
+    surplus = [each for each in cleared if each.symptom.kind in ("doubled", "race") and not each.symptom.is_traced]
+    positions = {each.position for each in lacking if each.position in late}
+    for first, second in product(lacking, surplus):
+        if first.position < second.position and set(second.symptom.subjects) & set(first.symptom.subjects):
+            positions |= {first.position, second.position}
+    return [each for each in cleared if each.position in positions]
 
 
 def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:

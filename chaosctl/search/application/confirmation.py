@@ -78,6 +78,8 @@ class Confirmation:
     """For the cause of each group that went wrong again: that trial."""
     cleared: set[Cause] = field(default_factory=set)
     """The causes whose trials have all happened again, and ended well."""
+    late: set[Cause] = field(default_factory=set)
+    """The causes whose work was late in one of these trials."""
     _trials: list[tuple[Cause, Candidate]] = field(default_factory=list)
     _file_names: set[str] = field(default_factory=set)
 
@@ -110,6 +112,8 @@ class Confirmation:
             for trial in await runner.repeat_trial(suspect.candidate.as_fault(TRIES)):
                 self._trials.append((cause, suspect.candidate))
                 has_happened |= not trial.missed
+                if trial.was_late:
+                    self.late.add(cause)
                 if trial.symptom:
                     self.progress.say(
                         printable(f"{'Suspected' if trial.symptom.doubt else 'Found'}: {trial.symptom.title}")

@@ -24,7 +24,7 @@ from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
-from chaosctl.search.application.causes import Cause, Suspect, group_by_cause
+from chaosctl.search.application.causes import Cause, Suspect, explained_by_late_work, group_by_cause
 from chaosctl.search.application.confirmation import ApplicationFile, Confirmation
 from chaosctl.search.application.search import FaultSearch, Progress
 from chaosctl.search.explore import ExploreOptions
@@ -57,7 +57,7 @@ def explore_application(
         *(gap.text for gap in coverage_gaps(run.recording) if not gap.cause.startswith(JUDGED_GAPS)),
     ]
     tried = sum(not trial.missed for trial in search.trials.values())
-    verdict, why = _decide_verdict(result.findings, checks, gaps, tried, accepted=result.accepted.total())
+    verdict, why = _decide_verdict(result, checks, gaps, tried)
     expected = application.experiment.expect.verdict
     exit_code = exit_code_for(Verdict(verdict), Verdict(expected))
     exploration = ApplicationExploration(
@@ -73,7 +73,10 @@ def explore_application(
         tried=tried,
         findings=result.findings,
         accepted=list(result.describe_accepted()),
-        remarks=[*dict.fromkeys(result.remarks), *_remarks_of(search)],
+        remarks=[
+            *dict.fromkeys(f"The work was only late: {suspect.symptom.title}" for suspect in result.late_work),
+            *_remarks_of(search),
+        ],
         gaps=gaps,
         not_tested=[
             *search.notes,
@@ -90,11 +93,11 @@ def explore_application(
 
 
 class _Result:
-    """Turns the suspects of a search into findings and remarks."""
+    """Turns the suspects of a search into findings, unless they are accepted or their work was only late."""
 
     def __init__(self, application: ApplicationFile, search_run: RunResult, confirmation: Confirmation) -> None:
         self.findings: list[Finding] = []
-        self.remarks: list[str] = []
+        self.late_work: list[Suspect] = []
         self.accepted: Counter[str] = Counter()
         """The number of trials for each key of `[expect.accept]`."""
         self._accept = application.experiment.expect.accept
@@ -120,9 +123,11 @@ class _Result:
                 *(other.cause.subjects for other in others if other.cause.name == cause.name)
             )
             self.findings.append(self._confirmed_finding(Cause(cause.name, subjects), group[0], others))
+        self.late_work = self._find_late_work(groups)
         for cause, group in groups.items():
-            if cause not in confirmation.confirmed:
-                self._add_unconfirmed(cause, group)
+            unexplained = [suspect for suspect in group if suspect not in self.late_work]
+            if unexplained and cause not in confirmation.confirmed:
+                self.findings.append(self._unconfirmed_finding(cause, unexplained))
         self.findings.sort(key=lambda finding: finding.verdict != "fail")
 
     def describe_accepted(self) -> Iterator[str]:
@@ -145,37 +150,39 @@ class _Result:
             finding, file=str(file), run=list(run.folder.relative_to(self._confirmation.search_folder).parts)
         )
 
-    def _add_unconfirmed(self, cause: Cause, group: list[Suspect]) -> None:
-        """Add a remark if the suspects were probably late work or noise, and otherwise a finding without a test."""
-        suspect = group[0]
-        is_cleared = cause in self._confirmation.cleared
-        if not is_cleared:
-            why = self._confirmation.error or ("interrupted" if self.is_interrupted else "its message did not come")
-            note = f"It was not repeated on new servers: {why.removesuffix('.')}."
-        else:
-            note = "It did not happen again on new servers, so it needs an earlier fault or a rare order."
-
-        symptom = suspect.symptom
-        if symptom.kind == "stuck":
-            is_proven = not symptom.doubt and self._search_run.verdict.checks["progress"].result is Verdict.FAIL
-        else:  # A declared effect that happens twice or disappears is a bug, whichever faults have caused that.
-            is_proven = symptom.is_traced and symptom.kind in ("doubled", "wiped")
-        if symptom.kind in ("stuck", "lost", "half done"):
-            may_be_late_work = not self._is_still_incomplete(group)
-        else:
-            may_be_late_work = len(group) == 1 and not symptom.is_traced
-        if is_cleared and may_be_late_work and not is_proven:
-            self.remarks.append(f"Not repeated on new servers, and probably late work: {symptom.title}")
-            return
-        finding = _finding(cause, group, "fail" if is_proven else "unknown")
-        self.findings.append(replace(finding, details=[*finding.details, note]))
-
-    def _is_still_incomplete(self, group: list[Suspect]) -> bool:
-        """Return whether the declared effects of one of these trials were missing even at the end of the search."""
+    def _find_late_work(self, groups: dict[Cause, list[Suspect]]) -> list[Suspect]:
+        """Return the suspects that only look wrong because a search does not wait long."""
+        confirmation = self._confirmation
         recording = self._search_run.recording
         trials = trials_of(recording)
         incomplete_ids = {trace.id for trace in all_final_traces(recording) if trace.is_incomplete}
-        return any(incomplete_ids.intersection(trials[suspect.position].ids) for suspect in group)
+        cleared = [
+            (cause, suspect)
+            for cause in confirmation.cleared - confirmation.confirmed.keys()
+            for suspect in groups[cause]
+            if not self._is_proven(suspect) and incomplete_ids.isdisjoint(trials[suspect.position].ids)
+        ]
+        # The last reading of the effects shows that traced work has come. Of other work, the repetition must show it.
+        late = {suspect.position for cause, suspect in cleared if suspect.symptom.is_traced or cause in confirmation.late}
+        return explained_by_late_work([suspect for _, suspect in cleared], late)
+
+    def _unconfirmed_finding(self, cause: Cause, group: list[Suspect]) -> Finding:
+        """Return a finding without a regression test."""
+        if cause in self._confirmation.cleared:
+            note = "It did not happen again on new servers, so it needs an earlier fault or a rare order."
+        else:
+            why = self._confirmation.error or ("interrupted" if self.is_interrupted else "its message did not come")
+            note = f"It was not repeated on new servers: {why.removesuffix('.')}."
+        finding = _finding(cause, group, "fail" if self._is_proven(group[0]) else "unknown")
+        return replace(finding, details=[*finding.details, note])
+
+    def _is_proven(self, suspect: Suspect) -> bool:
+        """Return whether a suspect is a bug even if it never happens again."""
+        symptom = suspect.symptom
+        if symptom.kind == "stuck":
+            return not symptom.doubt and self._search_run.verdict.checks["progress"].result is Verdict.FAIL
+        # A declared effect that happens twice or disappears is a bug, whichever faults have caused that.
+        return symptom.is_traced and symptom.kind in ("doubled", "wiped")
 
 
 def _finding(cause: Cause, suspects: list[Suspect], verdict: Literal["fail", "unknown"]) -> Finding:
@@ -210,9 +217,10 @@ def _unexplained_checks(run: RunResult, suspects: list[Suspect]) -> list[CheckRe
 
 
 def _decide_verdict(
-    findings: list[Finding], checks: list[CheckResult], gaps: list[str], tried: int, *, accepted: int
+    result: _Result, checks: list[CheckResult], gaps: list[str], tried: int
 ) -> tuple[Literal["pass", "fail", "unknown"], str]:
     """Return the worst verdict with its reason. A gap prevents a pass."""
+    findings = result.findings
     if findings and findings[0].verdict == "fail":
         more = f" There are {len(findings)} findings." if len(findings) > 1 else ""
         return "fail", findings[0].title + more
@@ -223,7 +231,9 @@ def _decide_verdict(
     doubts += gaps + [check.why for check in checks if check.result is Verdict.UNKNOWN]
     if doubts:
         return "unknown", doubts[0]
-    exception = f", except {accepted} with an accepted finding" if accepted else ""
+    counts = {"an accepted finding": result.accepted.total(), "late work": len(result.late_work)}
+    exceptions = " and ".join(f"{count} with {what}" for what, count in counts.items() if count)
+    exception = f", except {exceptions}" if exceptions else ""
     return "pass", f"All {count_text(tried, 'trial')} ended in a way that is possible without a fault{exception}."
 
 
