@@ -22,12 +22,14 @@ from collections.abc import Collection, Iterator
 from chaosctl.experiment.catalogue import LoadSystem
 from chaosctl.experiment.default_plan import (
     FAILOVER_S,
+    NEEDS_STREAMS,
     QUICK_RESTART_S,
     RESET_LENGTH_S,
     DefaultPlan,
     UnscheduledFault,
     delay_beyond,
     fit_to_duration,
+    half_open,
 )
 from chaosctl.experiment.model import QueryTable, ServiceTable, SystemTable
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, placeholders
@@ -92,15 +94,15 @@ def entry_candidates(system: TomlTable) -> list[str]:
 
 
 def application_plan(
-    system: TomlTable, timeout_s: float, promises: Collection[str], duration_s: float | None
+    system: TomlTable, timeout_s: float, promises: Collection[str], duration_s: float | None, *, is_on_packets: bool
 ) -> DefaultPlan:
     """Return the default faults for a `[system]` table as the file has it, which may not be valid yet."""
     left_out = {"crash": 'the file says promise = "no-durability"'} if "no-durability" in promises else {}
     for name, table in service_tables(system).items():
         if table.get("leave_out"):
             left_out[f"faults of {name}"] = "the file says leave_out = true"
-    if any(table.get("network") == "packets" for table in service_tables(system).values()):
-        left_out |= dict.fromkeys(("burst", "half-open"), 'the file says network = "packets"')
+    if is_on_packets:
+        left_out |= dict.fromkeys(("burst", "half-open"), NEEDS_STREAMS)
     faults = _default_faults(system, delay_beyond(timeout_s))
     # Each reason names a kind of fault, or one of its keys.
     applicable_faults = [
@@ -128,9 +130,7 @@ def _default_faults(system: TomlTable, delay_s: float) -> Iterator[UnscheduledFa
         yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, rank=5)
 
     if callees:
-        yield UnscheduledFault(
-            "half-open", {"kind": "half-open", "from": programs, "to": callees}, QUICK_RESTART_S, rank=5
-        )
+        yield half_open(programs, callees)
     for name in servers:
         yield UnscheduledFault(f"outage-{name}", {"kind": "crash", "target": name}, OUTAGE_S, rank=6)
     for name in (*servers, *programs):

@@ -4,7 +4,7 @@ They are ordinary `[[faults]]` that run `stepwise`: the service must recover fro
 The *plan* is this list of faults, each with its start time. For three nodes it takes about 35 seconds:
 
 1. Connection resets and delays between the nodes, which make answers get lost or come late.
-2. Partitions that isolate each node in turn.
+2. Partitions that isolate each node in turn. Then all connections between the nodes are left half-open.
 3. A pause of each node in turn. An old leader wakes up beside a new one, and finds fresh requests waiting.
 4. Crashes of single nodes, a crash of all nodes, and a power cut, which also loses the data that was not synced.
 
@@ -54,6 +54,8 @@ PARTITION_GROUP_COUNT = 3
 MAX_NODES_IN_NAME = 3
 """A fault is named after its first nodes, as in "isolate-n1-n4-n7"."""
 
+NEEDS_STREAMS = 'it needs network = "streams"'
+
 
 class DefaultPlan(NamedTuple):
     """The generated `[[faults]]` tables, and the duration that they need."""
@@ -76,7 +78,7 @@ class UnscheduledFault(NamedTuple):
 
 
 def default_plan(
-    nodes: Sequence[str], timeout_s: float, promises: Collection[str], duration_s: float | None = None
+    nodes: Sequence[str], timeout_s: float, promises: Collection[str], duration_s: float | None, *, is_on_packets: bool
 ) -> DefaultPlan:
     """Return the plan for these nodes. A long `duration_s` stretches it, and a short one leaves faults out.
 
@@ -85,13 +87,23 @@ def default_plan(
     """
     delay_s = delay_beyond(timeout_s)
     planned_faults: list[UnscheduledFault] = []
+    left_out = _inapplicable_faults(nodes, promises)
     if len(nodes) > 1:
         planned_faults += _network_faults(list(nodes), delay_s)
+        if is_on_packets:
+            left_out["half-open"] = NEEDS_STREAMS
+        else:
+            planned_faults.append(half_open(list(nodes), list(nodes)))
     first_group, *other_groups = _minorities(nodes)
     planned_faults.append(_pause(first_group, max(FAILOVER_S, delay_s), rank=4))
     planned_faults += [_pause(group, FAILOVER_S, rank=7) for group in other_groups]
     planned_faults += _crash_faults(nodes, promises)
-    return fit_to_duration(planned_faults, _inapplicable_faults(nodes, promises), duration_s)
+    return fit_to_duration(planned_faults, left_out, duration_s)
+
+
+def half_open(callers: list[str], callees: list[str]) -> UnscheduledFault:
+    """Return the fault that makes the callees forget their connections. The recovery shows its harm."""
+    return UnscheduledFault("half-open", {"kind": "half-open", "from": callers, "to": callees}, QUICK_RESTART_S, rank=5)
 
 
 def delay_beyond(timeout_s: float) -> float:
@@ -124,7 +136,7 @@ def _inapplicable_faults(nodes: Sequence[str], promises: Collection[str]) -> dic
     """Return the faults that make no sense for this service, each with the reason."""
     reasons: dict[str, str] = {}
     if len(nodes) == 1:
-        reasons |= dict.fromkeys(("reset", "delay", "partition"), "there is only one node")
+        reasons |= dict.fromkeys(("reset", "delay", "partition", "half-open"), "there is only one node")
     if "no-durability" in promises:
         reasons |= dict.fromkeys(("crash", "power-cut"), 'the file says promise = "no-durability"')
     elif "no-fsync" in promises:

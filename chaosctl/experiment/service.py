@@ -12,7 +12,7 @@ from typing import Literal
 
 import msgspec
 
-from chaosctl.experiment.model import SINGLE_SERVICE_NAME, Experiment, FaultTable, means_clients
+from chaosctl.experiment.model import SINGLE_SERVICE_NAME, Experiment, FaultTable, NetworkTable, means_clients
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import TomlTable
@@ -119,7 +119,14 @@ def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
 
     Settings for clients do not: chaosctl carries their requests as whole messages, and can lose them itself.
     """
-    network = experiment.network
+    yield from packet_keys(experiment.network)
+    for number, fault in enumerate(experiment.faults):
+        if fault.kind in PACKET_FAULTS and not affects_clients(fault):
+            yield ("faults", number, "kind")
+
+
+def packet_keys(network: NetworkTable) -> Iterator[KeyPath]:
+    """Yield those of the `packet_settings` that are in `[network]`."""
     for key in PACKET_KEYS:
         if getattr(network, key):
             yield ("network", key)
@@ -127,9 +134,6 @@ def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
         for key in PACKET_KEYS:
             if getattr(rule, key) and not rule.selects_clients:
                 yield ("network", "links", number, key)
-    for number, fault in enumerate(experiment.faults):
-        if fault.kind in PACKET_FAULTS and not affects_clients(fault):
-            yield ("faults", number, "kind")
 
 
 def affects_clients(fault: FaultTable) -> bool:

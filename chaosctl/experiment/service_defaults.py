@@ -20,9 +20,15 @@ import msgspec
 from chaosctl.experiment import application
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.default_plan import DEFAULT_RATE, DefaultPlan, default_plan
-from chaosctl.experiment.model import APPLICATION_WORKLOAD, CLIENT_TIMEOUT_S, SINGLE_SERVICE_NAME, replica_names
+from chaosctl.experiment.model import (
+    APPLICATION_WORKLOAD,
+    CLIENT_TIMEOUT_S,
+    SINGLE_SERVICE_NAME,
+    NetworkTable,
+    replica_names,
+)
 from chaosctl.experiment.promises import promised_checks
-from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES, service_tables
+from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES, packet_keys, service_tables
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.type_hints import is_share
@@ -209,19 +215,26 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
 
 
 def default_plan_for(
-    system: TomlTable, timeout_s: float, promises: Collection[str], duration_s: float | None
+    system: TomlTable, network: NetworkTable, timeout_s: float, promises: Collection[str], duration_s: float | None
 ) -> DefaultPlan:
     """Return the default faults for a `[system]` table: on the links of an application, or else within a cluster."""
+    is_on_packets = any(table.get("network") == "packets" for table in service_tables(system).values())
     if _has_named_programs(system):
-        return application.application_plan(system, timeout_s, promises, duration_s)
-    return default_plan(_node_names(system) or ["n1"], timeout_s, promises, duration_s)
+        return application.application_plan(system, timeout_s, promises, duration_s, is_on_packets=is_on_packets)
+    nodes = _node_names(system) or ["n1"]
+    return default_plan(
+        nodes, timeout_s, promises, duration_s, is_on_packets=is_on_packets or any(packet_keys(network))
+    )
 
 
 def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Add the default faults of a service, with the times and the rate that they need."""
     system = data["system"]
     timeout_s = _seconds_or_none(data["workload"].get("timeout")) or CLIENT_TIMEOUT_S
-    plan = default_plan_for(system, timeout_s, _promises(data), _seconds_or_none(data.get("duration")))
+    network = NetworkTable()
+    with suppress(ValueError):
+        network = NetworkTable.model_validate(data["network"])
+    plan = default_plan_for(system, network, timeout_s, _promises(data), _seconds_or_none(data.get("duration")))
     _add_faults_and_times(data, plan, diagnostics)
     if not _node_names(system):
         data["faults"] = []  # Their targets would only add follow-up errors to the one in `nodes`.

@@ -7,6 +7,7 @@ each such row. The environment variable BUG plants one of these:
     stale-cache   An error while clearing the cache is ignored.
     no-key        The worker's call has no idempotency key, so a repeated one sends a second mail.
     drops-mail    The worker deletes the row of the outbox before it calls.
+    rare-mail     As no-key, but only once, so that it does not happen again on new servers.
 """
 
 import os
@@ -93,6 +94,9 @@ def call(url, method, text=None, **headers):
     return urllib.request.urlopen(urllib.request.Request(url, text, headers, method=method)).read()  # noqa: S310
 
 
+mailed = set()
+
+
 def send_mail():
     with transaction() as cursor:
         cursor.execute("SELECT name FROM outbox")
@@ -100,12 +104,12 @@ def send_mail():
             cursor.execute("DELETE FROM outbox WHERE name = %s", [name])
             if BUG == "drops-mail":
                 cursor.connection.commit()
-            call(
-                f"http://{os.environ['MAIL']}/mails",
-                "POST",
-                b"",
-                **({} if BUG == "no-key" else {"Idempotency-Key": name}),
-            )
+            headers = {} if BUG == "no-key" else {"Idempotency-Key": name}
+            if BUG == "rare-mail" and name in mailed and not os.path.exists(os.environ["ONCE"]):
+                os.mknod(os.environ["ONCE"])
+                headers = {}
+            mailed.add(name)
+            call(f"http://{os.environ['MAIL']}/mails", "POST", b"", **headers)
 
 
 if ROLE == "scenario":

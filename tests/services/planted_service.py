@@ -2,21 +2,24 @@
 
 Its arguments are LISTEN NODE_NUMBER MEMBERS DATA_FOLDER BUG.
 
-A request is a path, such as /write/KEY/VALUE. The other nodes forward it to the first. BUG plants one of these:
+A request is a path, such as /write/KEY/VALUE. The other nodes forward it to the first, which serves them only while
+they keep a session open. BUG plants one of these:
 
     no-mutex       Concurrent requests race.
     early-answer   A change is acknowledged before it is on disk.
     forgets-owner  A restart frees the lock.
     retries        A node forwards a request again after an error, so it may take effect twice.
     breaker        After one error, a node never forwards again.
+    no-keep-alive  A node does not notice that the first one has forgotten its session.
 """
 
 import json
 import os
+import socket
 import sys
 import threading
 import time
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -51,6 +54,7 @@ def recover_state():
 state = recover_state()
 mutex = threading.Lock()
 breaker = threading.Event()
+sessions = []
 
 
 def write_to_log(changes):
@@ -107,7 +111,7 @@ def forward(path):
     for _ in range(attempts):
         try:
             with closing(HTTPConnection(MEMBERS.split(",")[0], timeout=5)) as connection:
-                connection.request("POST", path)
+                connection.request("POST", path, headers={"Node": NODE_NUMBER})
                 response = connection.getresponse()
                 return response.status, json.load(response)
         except (OSError, HTTPException):
@@ -116,13 +120,32 @@ def forward(path):
     return 504, None
 
 
+def keep_session():
+    host, port = MEMBERS.split(",")[0].split(":")
+    while True:
+        with suppress(OSError), socket.create_connection((host, int(port))) as connection:
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, BUG != "no-keep-alive")
+            connection.sendall(f"PUT / HTTP/1.0\r\nNode: {NODE_NUMBER}\r\n\r\n".encode())
+            connection.recv(1)
+        time.sleep(0.05)
+
+
 class Handler(BaseHTTPRequestHandler):
     wbufsize = -1
 
     def do_GET(self):
         self.answer(200, None)
 
+    def do_PUT(self):
+        sessions.append(self.headers["Node"])
+        with suppress(OSError):
+            self.rfile.read(1)
+        sessions.remove(self.headers["Node"])
+
     def do_POST(self):
+        if "Node" in self.headers and self.headers["Node"] not in sessions:
+            self.answer(503, None)
+            return
         handle = serve_locally if NODE_NUMBER == "1" else forward
         self.answer(*handle(self.path))
 
@@ -136,5 +159,7 @@ class Handler(BaseHTTPRequestHandler):
     def log_message(self, *_): ...
 
 
+if NODE_NUMBER != "1":
+    threading.Thread(target=keep_session, daemon=True).start()
 host, port = LISTEN.split(":")
 ThreadingHTTPServer((host, int(port)), Handler).serve_forever()

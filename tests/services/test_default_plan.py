@@ -60,7 +60,7 @@ def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_pat
     recording = finished.recording
     assert finished.verdict.checks["mutual-exclusion"].result == "fail"
     assert [row.fault for row in step_rows(recording)] == ["crash-all"]
-    assert "Not tried: reset, delay, partition (there is only one node)." in untested_notes(recording)
+    assert "Not tried: reset, delay, partition, half-open (there is only one node)." in untested_notes(recording)
 
     # Neither races nor holding the lock change the number of operations that availability counts.
     first_two_seconds = [call for call in workload_calls(recording) if call.due_ns < 2 * NS_PER_S]
@@ -77,6 +77,7 @@ def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_pat
         ("counter", "retries", 2, "counter-sums"),
         ("queue", "retries", 2, "single-delivery"),
         ("store", "breaker", 2, "progress"),
+        ("store", "no-keep-alive", 2, "progress"),
     ],
 )
 def test_an_ordinary_bug_is_found(tmp_path, kind, bug, nodes, check):

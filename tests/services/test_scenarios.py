@@ -102,6 +102,13 @@ def test_each_bug_is_found_by_its_cause(bug, kind, cause):
 
 
 @pytest.mark.conformance
+def test_a_bug_that_shows_only_once_does_not_pass(tmp_path):
+    result = explore_notes("rare-mail", f'--set=system.environment.ONCE="{tmp_path / "once"}"')
+    assert result["verdict"] == "unknown"
+    assert "did not happen again" in result["why"]
+
+
+@pytest.mark.conformance
 def test_an_ignored_column_is_not_compared():
     assert explore_notes("lost-count", '--set=expect.ignore=["totals.edit*"]')["verdict"] == "pass"
 

@@ -75,7 +75,11 @@ class Steps(msgspec.Struct):
         names = fault_names(experiment.faults)
         # The faults that this experiment would get if its file listed none.
         default_faults = default_plan_for(
-            as_written(experiment.system), experiment.workload.timeout, experiment.expect.promises, experiment.duration
+            as_written(experiment.system),
+            experiment.network,
+            experiment.workload.timeout,
+            experiment.expect.promises,
+            experiment.duration,
         )
         is_default_plan = names == [fault["name"] for fault in default_faults.faults]
         if is_default_plan:

@@ -163,7 +163,9 @@ class _Result:
             if not self._is_proven(suspect) and incomplete_ids.isdisjoint(trials[suspect.position].ids)
         ]
         # The last reading of the effects shows that traced work has come. Of other work, the repetition must show it.
-        late = {suspect.position for cause, suspect in cleared if suspect.symptom.is_traced or cause in confirmation.late}
+        late = {
+            suspect.position for cause, suspect in cleared if suspect.symptom.is_traced or cause in confirmation.late
+        }
         return explained_by_late_work([suspect for _, suspect in cleared], late)
 
     def _unconfirmed_finding(self, cause: Cause, group: list[Suspect]) -> Finding:
