@@ -8,6 +8,7 @@ import typer
 
 from chaosctl.cli.options import Experiments, Overrides
 from chaosctl.cli.output import print_json
+from chaosctl.experiment.compose.project import is_compose_file
 from chaosctl.experiment.drawing import draw_schedule, glyphs_for
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
@@ -15,6 +16,9 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.runner.catalogue import catalogue, pattern_of
 from chaosctl.support.errors import BadInput, ExitCode
+
+ANY_SCENARIO = 'workload.scenario=["true"]'
+"""A Compose file has no requests. `explore` takes them from its command line."""
 
 
 def validate(
@@ -32,7 +36,9 @@ def validate(
     code = ExitCode.PASSED
     for name in experiments:
         try:
-            _print_schedule(name, load_file(find_experiment(name), catalogue(), overrides or []), as_json=as_json)
+            file = find_experiment(name)
+            scenario = [ANY_SCENARIO] if is_compose_file(file) else []
+            _print_schedule(name, load_file(file, catalogue(), [*scenario, *(overrides or [])]), as_json=as_json)
         except BadInput as error:
             code = error.exit_code
             _print_errors(name, error, as_json=as_json)

@@ -223,7 +223,7 @@ class ServiceTable(Table):
     """Where the program starts, such as `"../app"` or `"{data}"`. Default: the folder of the experiment file."""
     ready: str | None = None
     """Address that answers 2xx when the node can serve. Requests go to the same host and port.
-    Without a path, any status below 500 will do. A worker needs none: it is ready at its first connection."""
+    Without a path, any status below 500 will do. Without `ready`, a program is ready when it listens or connects."""
     replicas: int | None = Field(None, ge=1, le=20)
     """Number of nodes: `api-1`, `api-2` and so on. Default: one, called `api`. In the short form: `system.nodes`."""
     once: bool = False

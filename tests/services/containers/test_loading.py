@@ -115,6 +115,15 @@ def test_what_could_touch_real_data_is_refused_all_at_once():
         assert part in str(error.value)
 
 
+def test_a_compose_file_can_be_validated_without_a_scenario():
+    write_project({})
+    assert CliRunner().invoke(app, ["validate", "compose.yaml"]).exit_code == 0
+
+    write_project({"agent": {"image": "own", "pid": "host"}})
+    refusal = CliRunner().invoke(app, ["validate", "compose.yaml"])
+    assert (refusal.exit_code, "pid: host" in refusal.output) == (2, True)
+
+
 def test_new_application_writes_a_valid_experiment_beside_a_compose_file():
     write_project({"db": {"image": "postgres"}, "agent": {"image": "own", "pid": "host"}})
 
