@@ -1,6 +1,6 @@
 """The command line, and the top-level handling of errors, signals and standard output.
 
-Each command has its own module, which `help.py` imports only when the command is called.
+Each command has its own module, which `app.py` imports only when the command is called.
 """
 
 import io

@@ -1,11 +1,132 @@
-"""The Typer application and its global options. The commands are registered in `help.py`."""
+"""The Typer application: its global options, the table of commands, and the layout of `--help`.
 
-from typing import Annotated
+Importing every command would make `chaosctl --help` slow. So the table has each command's line of help, and its module
+is imported only when the command is called. The two classes override Typer's formatting hooks for a more compact page.
+Their `Any` parameters are Click's contexts, formatters and options, whose types Typer does not export.
+"""
+
+from typing import Annotated, Any, NamedTuple
 
 import typer
+from typer.core import TyperCommand, TyperGroup
+from typer.main import get_command
 
 from chaosctl import __version__
-from chaosctl.cli.help import LazyCommandGroup
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.registry import load
+
+
+class CommandEntry(NamedTuple):
+    """A command's function, as "module:name" within this package, and its line in `--help`."""
+
+    function: str
+    short_help: str
+
+
+COMMAND_GROUPS = {
+    "Start": {
+        "new": CommandEntry("new:new", "Write a program or an experiment to start from."),
+        "validate": CommandEntry("validate:validate", "Check experiment files and show when each fault happens."),
+        "run": CommandEntry("run:run", "Run experiments. The exit code reports the verdict."),
+        "report": CommandEntry("report:report", "Show a run: what happened, metrics and evidence."),
+        "list": CommandEntry("listing:list_", "Show experiments, patterns, faults, checks and metrics."),
+    },
+    "Your own program": {
+        "test": CommandEntry("test:try_node", "Test a program that speaks the Maelstrom protocol."),
+    },
+    "Search for failures": {
+        "sweep": CommandEntry("sweep:sweep", "Simulate many seeds. Show failures and the spread of each metric."),
+        "explore": CommandEntry("explore:explore", "Try every single fault at every point and message."),
+        "shrink": CommandEntry("shrink:shrink", "Find the smallest experiment that still fails."),
+        "compare": CommandEntry("compare:compare", "Run variants side by side with the same seeds."),
+        "replay": CommandEntry("replay:replay", "Repeat a recorded simulation and compare the results."),
+        "check": CommandEntry("check:check", "Check a recorded run or history again."),
+    },
+}
+"""Every command that `--help` shows, in this order."""
+
+COMMANDS = {
+    **{name: entry for commands in COMMAND_GROUPS.values() for name, entry in commands.items()},
+    "node": CommandEntry("node:node", "Run one node of a pattern on stdin and stdout."),
+}
+"""Every command. `--help` leaves out `node`, which only other tools call."""
+
+EXIT_CODES_HELP = """\
+Exit codes:
+  0 as expected     1 not as expected, or worse than the baseline
+  2 input error     3 run error     4 unknown     130 interrupted"""
+
+BUILT_IN_OPTION_HELP = {"--help": "Show this help.", "--install-completion": "Install completion for this shell."}
+"""Replaces the help of the options that Typer adds."""
+
+HIDDEN_OPTION = "--show-completion"
+"""Typer adds this option too. It still works, but the help leaves it out."""
+
+
+class LazyCommandGroup(TyperGroup):
+    """The top-level group. It imports a command's module only when needed, which keeps startup fast."""
+
+    def __init__(self, **attributes: Any) -> None:
+        super().__init__(**attributes)
+        # These placeholders only supply names and short help. `get_command` builds the real command.
+        self.commands = {name: Command(name, short_help=entry.short_help) for name, entry in COMMANDS.items()}
+
+    def get_command(self, _ctx: Any, cmd_name: str) -> Any:
+        """Import and build a command, or return None if the name is unknown."""
+        if cmd_name not in COMMANDS:
+            return None
+        entry = COMMANDS[cmd_name]
+        function = load(f"chaosctl.cli.{entry.function}")
+        # We convert errors before Typer sees them. It would exit with 1 on EPIPE or EOF, but 1 means a regression.
+        with_error_messages = converting_errors(let_through=(typer.Exit, typer.Abort))
+
+        # Typer builds commands only from applications, so we wrap the function in one.
+        single_command_app = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
+        register = single_command_app.command(
+            cmd_name,
+            cls=Command,
+            short_help=entry.short_help,
+            epilog=EXIT_CODES_HELP if cmd_name in {"run", "test"} else None,
+            hidden=cmd_name == "node",
+        )
+        register(with_error_messages(function))
+        return get_command(single_command_app)
+
+    def format_help_text(self, _ctx: Any, formatter: Any) -> None:
+        """Write the two lines that say what chaosctl does and how to start."""
+        _write_docstring(self, formatter)
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        """Write the commands before the options."""
+        width = max(len(name) for name in COMMANDS)
+        for title, commands in COMMAND_GROUPS.items():
+            formatter.write(f"{title}:\n")
+            for name, entry in commands.items():
+                formatter.write(f"  {name:<{width}}  {entry.short_help}\n")
+        _write_options(self, ctx, formatter)
+
+
+class Command(TyperCommand):
+    """A command whose arguments are explained in its docstring, one paragraph per line."""
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        """Return "[OPTIONS]" and the arguments in capitals."""
+        arguments = [param for param in self.get_params(ctx) if param.param_type_name == "argument"]
+        return ["[OPTIONS]", *map(_usage, arguments)]
+
+    def format_help_text(self, _ctx: Any, formatter: Any) -> None:
+        """Write the docstring."""
+        _write_docstring(self, formatter)
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        """Write one line per option."""
+        formatter.write("\n")
+        _write_options(self, ctx, formatter)
+
+    def format_epilog(self, _ctx: Any, formatter: Any) -> None:
+        """Write the table of exit codes without rewrapping it."""
+        formatter.write(f"{self.epilog}\n" if self.epilog else "")
+
 
 app = typer.Typer(
     name="chaosctl",
@@ -33,3 +154,33 @@ def main(
 
     Start with: chaosctl run raft-election/leader-crash
     """
+
+
+def _usage(argument: Any) -> str:
+    """Return an argument as the usage line shows it: RUN, or [RUNS...] if it is optional and can be repeated."""
+    name: str = (argument.name or "").strip("_").upper()
+    if argument.nargs == -1:
+        name += "..."
+    return name if argument.required else f"[{name}]"
+
+
+def _write_docstring(command: Any, formatter: Any) -> None:
+    formatter.write("\n")
+    with formatter.indentation():
+        for paragraph in (command.help or "").split("\n\n"):
+            text = " ".join(paragraph.split())
+            if text.startswith("Example: "):  # A command is copied, so it stays on one line.
+                formatter.write(f"  {text}\n")
+            else:
+                formatter.write_text(text)
+
+
+def _write_options(command: Any, ctx: Any, formatter: Any) -> None:
+    rows = []
+    for option in command.get_params(ctx):
+        if option.param_type_name == "option" and not option.hidden and HIDDEN_OPTION not in option.opts:
+            names = option.get_help_record(ctx)[0]
+            rows.append((names, BUILT_IN_OPTION_HELP.get(option.opts[0], option.help)))
+    formatter.write("Options:\n")
+    with formatter.indentation():
+        formatter.write_dl(rows)

@@ -24,7 +24,7 @@ from chaosctl.cli.options import RecordedResults
 from chaosctl.cli.output import print_json
 from chaosctl.cli.progress import showing_progress
 from chaosctl.reports.history_text import text_of
-from chaosctl.reports.html.drawing import drawing_of
+from chaosctl.reports.html.page import drawing_of
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import BadInput, Diagnostic, ExitCode
 

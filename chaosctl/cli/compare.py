@@ -30,9 +30,16 @@ from chaosctl.reports.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
-from chaosctl.search.compare import Column, Comparison, create_folder, fill_columns, keep_worst_runs, simulate_job
+from chaosctl.search.compare import (
+    Column,
+    Comparison,
+    create_folder,
+    fill_columns,
+    keep_worst_runs,
+    prepare_process_runs,
+    simulate_job,
+)
 from chaosctl.search.compare_document import as_document, describe_regressions, exit_code_of_regressions
-from chaosctl.search.compare_on_processes import prepare_process_runs
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.variants import Variant, list_variants
 from chaosctl.support.errors import BadInput, Diagnostic, ExitCode

@@ -11,8 +11,7 @@ import typer
 from chaosctl.cli.output import print_json
 from chaosctl.experiment.compose.project import find_compose_file
 from chaosctl.experiment.compose.starter import STARTER_ADVICE, STARTER_FILE, compose_starter
-from chaosctl.experiment.examples import EXAMPLES
-from chaosctl.experiment.starter import starter
+from chaosctl.experiment.starter import EXAMPLES, starter
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.schema import schema
 from chaosctl.experiment.validation.tables import NAME_SYNTAX

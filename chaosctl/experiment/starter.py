@@ -1,12 +1,20 @@
-"""The template of `chaosctl new`: a valid experiment with one fault, and all options as comments.
+"""What `chaosctl new` writes: an experiment for a pattern, or a copy of an example.
 
-The pattern's own declarations supply the rest: its workloads, its options, and its broken variants.
+The experiment is valid, has one fault, and shows all options as comments. The pattern's own declarations supply the
+rest: its workloads, its options, and its broken variants.
+
+The examples come from `examples/`. Each is a program with a bug, and its experiments.
 """
 
+import shutil
+import sys
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, get_type_hints
 
 import msgspec
 
+from chaosctl.experiment.library import packaged_folder
 from chaosctl.experiment.toml.docstrings import option_docstrings
 from chaosctl.experiment.toml.type_hints import describe_type, is_duration, list_item_type
 from chaosctl.experiment.values import duration_text, toml_text
@@ -76,6 +84,59 @@ def starter(name: str, file: str, pattern: Pattern, workload_options: type[msgsp
     )
 
 
+@dataclass(frozen=True)
+class Example:
+    """Files of one folder, and the advice on how to find and fix their bug."""
+
+    folder: str
+    files: tuple[str, ...]
+    advice: str
+    needs_drivers: bool = False
+    """Whether the program imports database drivers, which the user installs beside chaosctl."""
+
+    def read(self) -> dict[Path, str]:
+        """Return the text of each file, by the relative path at which to write it.
+
+        The experiments start their program with "python3". If that Python would lack the database drivers, the copies
+        name the Python that runs chaosctl instead.
+        """
+        source = packaged_folder("examples") / self.folder
+        texts = {Path(name): (source / name).read_text(encoding="utf-8") for name in self.files}
+        if self.needs_drivers and not _is_environment_active():
+            return {path: text.replace('"python3"', toml_text(sys.executable)) for path, text in texts.items()}
+        return texts
+
+
+EXAMPLES = {
+    "service": Example(
+        "kvd",
+        ("kvd.py", "kvd.toml", "majority.toml"),
+        "This key-value store acknowledges writes that other nodes never see.\n"
+        "  Find the bug:  chaosctl run kvd.toml\n"
+        "  The fix:       majority.toml starts the store with --majority.\n"
+        "  Test the fix:  chaosctl run majority.toml",
+    ),
+    "application": Example(
+        "tickets",
+        ("tickets.py", "scenario.py", "tickets.toml", "locked.toml"),
+        "This shop can sell its last seat twice. It needs PostgreSQL.\n"
+        "  Find the bug:  chaosctl explore tickets.toml\n"
+        "  The fix:       locked.toml starts the shop with --lock.\n"
+        "  Test the fix:  chaosctl explore locked.toml",
+        needs_drivers=True,
+    ),
+    "pattern": Example(
+        "chain",
+        ("chain.py", "chain.toml"),
+        "In this chain replication, clients can read a new value and then an old one.\n"
+        "  Find the bug:  chaosctl run --simulate chain.toml\n"
+        "  Shrink it:     chaosctl shrink chain\n"
+        "  The fix:       see the comment BUG in chain.py.\n"
+        "  Test the fix:  chaosctl sweep --seeds 20 chain.toml",
+    ),
+}
+
+
 def _commented_variants(pattern: Pattern) -> str:
     """Return a commented line that selects a broken variant, or "" if the pattern has none."""
     variants = [toml_text(variant) for variant in pattern.broken]
@@ -108,3 +169,9 @@ def _with_units(annotation: object, value: Any) -> object:
     if isinstance(value, list | tuple):
         return [_with_units(list_item_type(annotation), item) for item in value]
     return value
+
+
+def _is_environment_active() -> bool:
+    """Return whether `python3` in PATH has the packages of chaosctl. After pipx, for example, it does not."""
+    python = shutil.which("python3")
+    return python is not None and Path(python).parent == Path(sys.executable).parent

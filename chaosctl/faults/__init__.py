@@ -2,7 +2,6 @@
 
 - `fault`: the base class. Its kinds are in `node_faults`, `link_faults`, `partition` and `command`.
 - `schedule`: starts and ends faults, at the times from `plan` or when one of the `triggers` fires.
-- `points`: triggers at a named step of a protocol, where a node can crash or stall by itself.
 - `occurrence`: one application of a fault, to the nodes that `targets` resolves.
 - `nodes`: combines overlapping faults on a node.
 - `control`: the interface through which faults act on a run.

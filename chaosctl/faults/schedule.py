@@ -28,8 +28,7 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import UNNUMBERED, Occurrence
 from chaosctl.faults.plan import PlannedFault, Window, plan_faults
-from chaosctl.faults.points import PointPass, TriggerPoint, self_acting_nodes
-from chaosctl.faults.triggers import SeenLabels, Trigger
+from chaosctl.faults.triggers import PointPass, SeenLabels, Trigger, TriggerPoint, self_acting_nodes
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.support.units import NS_PER_MS, NS_PER_S

@@ -22,7 +22,7 @@ from chaosctl.runner.cluster.commands import Commands
 from chaosctl.runner.cluster.listener import NodeListener
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
-from chaosctl.runner.drivers.driver import Driver
+from chaosctl.runner.drivers import Driver
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal

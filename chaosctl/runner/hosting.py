@@ -4,9 +4,13 @@ This keeps processes, signals and garbage collection out of `run.py`. However th
 says how far it got. Each runtime is imported only when it is used, which shortens the start of every command.
 """
 
+from __future__ import annotations
+
 import gc
-from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
+import signal
+import threading
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING
 
 import trio
@@ -16,7 +20,6 @@ from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_PASS, EVERY_POINT
 from chaosctl.runner.assembly import Site, assemble
 from chaosctl.runner.conductor import Conductor
-from chaosctl.runner.interrupts import Interrupts
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.journal import record_limit
 from chaosctl.runner.recording.run_folder import RunFolder
@@ -26,6 +29,7 @@ from chaosctl.support.units import NS_PER_S
 
 if TYPE_CHECKING:
     from chaosctl.runner.trials.driver import Search
+
 
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.
 
@@ -49,14 +53,14 @@ MAX_EVENTS_PER_S = NS_PER_S
 
 
 def host_on_processes(
-    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, search: "Search | None"
+    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, search: Search | None
 ) -> None:
     """Run `main` on real processes and update `status`. No process outlives the call."""
     from chaosctl.runner.runtimes.processes import Processes
     from chaosctl.runner.runtimes.supervisor import Supervisor, remove_data
 
     garbage_collector.set_threshold(garbage_collector.THRESHOLD)
-    interrupts = Interrupts(status)
+    interrupts = _Interrupts(status)
     nodes_to_clear = () if plan.subject.leaves_data else plan.subject.nodes
 
     # `supervisor` and `deploy` come from the `with` below, which must surround `trio.run`.
@@ -83,7 +87,7 @@ def host_recorded_simulation(main: Main, plan: Plan, recorder: Recorder, status:
     """Run `main` in a simulation that is written to a folder. Ctrl-C ends it early and keeps the recording."""
     garbage_collector.set_threshold(garbage_collector.THRESHOLD)
     with progress.step("Simulating"):
-        _host_simulation(main, plan, recorder, status, interrupts=Interrupts(status))
+        _host_simulation(main, plan, recorder, status, interrupts=_Interrupts(status))
     if status.end_ns >= LONG_RUN_NS:
         gc.collect()  # The nodes are in reference cycles, and the checks need their memory.
 
@@ -109,7 +113,7 @@ def _host_simulation(
     status: RunStatus,
     *,
     report_points: bool = False,
-    interrupts: Interrupts | None = None,
+    interrupts: _Interrupts | None = None,
 ) -> None:
     """Run `main` and update `status`. A simulation that exceeds its event limit is recorded as incomplete."""
     from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
@@ -164,3 +168,45 @@ def _max_events_per_s(plan: Plan) -> int:
     node_count = len(plan.subject.nodes)
     events_per_node = node_count * MAX_EVENTS_PER_LINK + requests_per_s * MAX_EVENTS_PER_REQUEST
     return min(MAX_EVENTS_PER_S, round(node_count * events_per_node))
+
+
+class _Interrupts:
+    """Turns Ctrl-C and SIGTERM into an orderly end of the run, which keeps everything recorded so far.
+
+    It is a context manager. A second signal does not disturb the cleanup.
+
+    Enter it around `trio.run`, so that no KeyboardInterrupt hits trio's startup or shutdown.
+    `trio.open_signal_receiver` would need a task, and an extra task changes the random order in a simulation.
+    """
+
+    def __init__(self, status: RunStatus) -> None:
+        self._status = status
+        self._scope = trio.CancelScope()
+        self._token: trio.lowlevel.TrioToken | None = None  # Set only inside `cancellable`.
+
+    def __enter__(self) -> None:
+        # Python allows signal handlers only in the main thread.
+        gets_signals = threading.current_thread() is threading.main_thread()
+        numbers = (signal.SIGINT, signal.SIGTERM) if gets_signals else ()
+        self._previous_handlers = {number: signal.signal(number, self._on_signal) for number in numbers}
+
+    def __exit__(self, *_error: object) -> None:
+        for number, handler in self._previous_handlers.items():
+            signal.signal(number, handler)
+
+    @contextmanager
+    def cancellable(self) -> Iterator[None]:
+        """Cancel the block at the first signal, or at once if a signal has already arrived."""
+        self._token = trio.lowlevel.current_trio_token()
+        try:
+            with self._scope:
+                yield
+        finally:
+            self._token = None
+
+    def _on_signal(self, _number: int, _frame: object) -> None:
+        self._status.interrupted = True
+        if self._token is None:  # No task is inside the scope, so it is safe to cancel it from here.
+            self._scope.cancel()
+        else:  # A signal handler can interrupt trio anywhere, so leave the cancellation to trio's loop.
+            self._token.run_sync_soon(self._scope.cancel)

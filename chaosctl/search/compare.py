@@ -7,13 +7,15 @@
     seed 1    job 3      job 4
 
 The columns take turns, so on real processes a busy machine affects them all alike. `fill_columns` runs the jobs, either
-in a pool that calls `simulate_job`, or with `compare_on_processes.py`. `compare_document.py` summarises the columns.
+in a pool that calls `simulate_job`, or as `prepare_process_runs` says. `compare_document.py` summarises the columns.
 """
 
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,11 +27,14 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
+from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.search_runs import simulate_to_verdict
+from chaosctl.runner.slow_motion import slowdown_to_repeat
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
-from chaosctl.support.errors import ExitCode, RunError
+from chaosctl.support.errors import ExitCode, RunError, require_linux
 
 AVAILABILITY_WINDOWS = 80
 """How many equal periods a run is divided into, for the chart of its availability over time."""
@@ -211,6 +216,23 @@ def keep_worst_runs(comparison: Comparison, folder: Path) -> dict[int, Path]:
     return folders
 
 
+def prepare_process_runs(comparison: Comparison, folder: Path) -> RunJobs:
+    """Set the comparison's slowdown, and return a function that runs its jobs and keeps the runs below `folder`.
+
+    With a slowdown of 4, one second of the nodes' time takes four real seconds. Every measured latency includes some
+    time that the machine needed, and a larger slowdown makes that part smaller. Latencies are therefore comparable only
+    at the same slowdown, and all runs get the largest one that any column needs.
+
+    A busy machine may still disturb a run. Then the whole comparison starts over, once, at a larger one.
+    """
+    require_linux()
+    plans = [plan_of(SeedJob(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
+    can_run_slower = all(plan.subject.can_run_slower for plan in plans)
+    if can_run_slower:
+        comparison.slowdown = max(map(_slowdown_for_plan, plans))
+    return partial(_run_jobs, comparison, folder, may_start_over=can_run_slower)
+
+
 def _jobs(comparison: Comparison) -> Iterator[ColumnJob]:
     """Yield the jobs seed by seed, so that the columns take turns."""
     experiment_tomls = [dump(column.experiment) for column in comparison.columns]
@@ -222,3 +244,35 @@ def _jobs(comparison: Comparison) -> Iterator[ColumnJob]:
 def _is_lower_bound(measured: MeasuredMetric) -> bool:
     """Return whether the run ended before the event that this metric waits for."""
     return any(value.is_lower_bound for value in measured.values)
+
+
+def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *, may_start_over: bool) -> FinishedJobs:
+    """Yield each job with its result. Starting over clears the columns' results, and yields every job again."""
+    all_jobs = list(jobs)
+    pending_jobs = deque(all_jobs)
+    while pending_jobs:
+        job = pending_jobs.popleft()
+        column_folder = folder / comparison.column_folder_name(job.column_index)
+        try:
+            run = run_on_processes(job.plan(), column_folder, slowdown=comparison.slowdown)
+        except RunError as error:
+            yield job, ColumnResult.of_error(job.seed, error)
+            continue
+        if run.interrupted:
+            raise KeyboardInterrupt
+
+        # Starting over would discard a bug, proven or only suspected, that may not show a second time.
+        if run.verdict.verdict == "fail" or run.verdict.has_suspected_check:
+            may_start_over = False
+
+        if may_start_over and (slowdown := slowdown_to_repeat(run, comparison.slowdown)):
+            comparison.start_over(slowdown)
+            pending_jobs = deque(all_jobs)
+            may_start_over = False
+        else:
+            yield job, ColumnResult.of_run(job.seed, run)
+
+
+def _slowdown_for_plan(plan: Plan) -> float:
+    """Return the slowdown that a plan would get if it ran alone."""
+    return choose_slowdown(plan.tolerance.max_harmless_stall.seconds, plan.tolerance.latency_s, len(plan.subject.nodes))

@@ -10,7 +10,7 @@ import re
 from pathlib import Path
 
 import chaosctl
-from chaosctl.cli.help import COMMANDS, LazyCommandGroup
+from chaosctl.cli.app import COMMANDS, LazyCommandGroup
 
 PACKAGE = Path(chaosctl.__file__).parent
 
@@ -26,7 +26,6 @@ PRINTED_BY = COMMAND_FILES | {
     "experiment/toml/diagnostics.py": "run validate sweep explore compare",
     "experiment/toml/overrides.py": "run validate sweep explore compare",
     "experiment/maelstrom.py": "test",
-    "experiment/nemesis.py": "test",
     "reports/searches/baseline_text.py": "run report sweep",
     "reports/searches/compare_text.py": "compare",
     "reports/searches/explore_text.py": "explore",
@@ -39,7 +38,7 @@ PRINTED_BY = COMMAND_FILES | {
 
 FILES_WITH_FOREIGN_OPTIONS = (
     "experiment/compose/starter.py",
-    "experiment/examples.py",
+    "experiment/starter.py",
     "services/",
     "pytest_plugin.py",
 )

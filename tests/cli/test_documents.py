@@ -7,8 +7,7 @@ import jsonschema
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.cli.app import app
-from chaosctl.cli.help import COMMANDS
+from chaosctl.cli.app import COMMANDS, app
 from tests.conftest import SHORT_PAXOS
 
 SCHEMA = json.loads((Path(__file__).parents[2] / "docs" / "commands.schema.json").read_text(encoding="utf-8"))

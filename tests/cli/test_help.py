@@ -5,8 +5,7 @@ from typer.main import get_command
 from typer.testing import CliRunner
 
 from chaosctl import __version__
-from chaosctl.cli.app import app
-from chaosctl.cli.help import COMMANDS
+from chaosctl.cli.app import COMMANDS, app
 
 TERMINAL_WIDTH = 80
 MAX_HELP_WORDS = 12

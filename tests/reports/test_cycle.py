@@ -13,7 +13,7 @@ import pytest
 
 from chaosctl.analysis.importing.formats import import_history
 from chaosctl.analysis.verdict.decide import judge_check
-from chaosctl.reports.html.drawing import drawing_of
+from chaosctl.reports.html.page import drawing_of
 from tests.analysis.checks.planted import PLANTED_ANOMALIES
 from tests.analysis.checks.txn_stores import parse_history
 

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from chaosctl.reports.sequence import diagram_of
-from chaosctl.reports.sequence.captions import words_for
 from chaosctl.reports.sequence.diagram import ROWS, Arrow
+from chaosctl.reports.sequence.nodes import words_for
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import ASCII, UNICODE
 from tests.reports.test_facts import BUILT_IN, Files

@@ -16,9 +16,8 @@ from chaosctl.cli.app import app
 from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns
+from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns, prepare_process_runs
 from chaosctl.search.compare_document import as_document
-from chaosctl.search.compare_on_processes import prepare_process_runs
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.variants import list_variants
 from chaosctl.support.errors import BadInput, ExitCode, RunError
@@ -301,7 +300,7 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     def refuse(plan, _results, **_):
         raise RunError(f"node n1 of seed {plan.seed} would not start")
 
-    monkeypatch.setattr("chaosctl.search.compare_on_processes.run_on_processes", refuse)
+    monkeypatch.setattr("chaosctl.search.compare.run_on_processes", refuse)
     comparison = Comparison([Column(label("a"), (), short_experiment())], range(2), "processes")
     jobs = [ColumnJob(0, SHORT_PAXOS, seed) for seed in comparison.seeds]
 
@@ -332,8 +331,8 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
         verdict = msgspec.structs.replace(finished.verdict, verdict=verdict_name)
         return msgspec.structs.replace(finished, verdict=verdict)
 
-    monkeypatch.setattr("chaosctl.search.compare_on_processes.run_on_processes", run)
-    monkeypatch.setattr("chaosctl.search.compare_on_processes.choose_slowdown", lambda *_: next(slowdowns_alone))
+    monkeypatch.setattr("chaosctl.search.compare.run_on_processes", run)
+    monkeypatch.setattr("chaosctl.search.compare.choose_slowdown", lambda *_: next(slowdowns_alone))
     comparison = Comparison([Column(label(name), (), short_experiment()) for name in "ab"], range(1), "processes")
 
     fill_columns(comparison, prepare_process_runs(comparison, tmp_path), lambda _: None)

@@ -6,17 +6,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.services.adapter import cpu_pinning
+from chaosctl.services.adapter import workers
 
 
 @pytest.mark.parametrize(("operations_per_s", "is_pinned"), [(500, False), (2000, True)])
 def test_threads_are_pinned_only_under_a_high_load(monkeypatch, operations_per_s, is_pinned):
     now_s = 0.0
     cpus_by_thread = {}
-    monkeypatch.setattr(cpu_pinning, "time", SimpleNamespace(monotonic=lambda: now_s))
+    monkeypatch.setattr(workers, "time", SimpleNamespace(monotonic=lambda: now_s))
     monkeypatch.setattr(os, "sched_setaffinity", cpus_by_thread.__setitem__)
     monkeypatch.setattr(os, "sched_setscheduler", lambda *_arguments: None)
-    pinning = cpu_pinning.PinningUnderLoad()
+    pinning = workers.PinningUnderLoad()
 
     for _ in range(operations_per_s):
         now_s += 1 / operations_per_s

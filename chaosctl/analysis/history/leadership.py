@@ -15,11 +15,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.event_index import EventName
 from chaosctl.analysis.history.event_types import RecordedEvent
 from chaosctl.analysis.history.event_types.consensus import LeaderClaim, LeaderSeen
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.analysis.history.events import event_rows, node_events
+from chaosctl.analysis.history.events import EventName, event_rows, node_events
 from chaosctl.analysis.history.phases import end_of_run_ns
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.records import END_OF_TIME

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import structs
 
 from chaosctl.analysis.checks import QUEUE_CHECKS, SESSION_CHECKS
-from chaosctl.analysis.checks.consistency.model_choice import fits_model
+from chaosctl.analysis.checks.consistency.objects import fits_model
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES

@@ -10,12 +10,12 @@ For example, the two rows `ok write 1` and `ok read 1` of one client (a *process
 
 import difflib
 import json
+import re
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from chaosctl.analysis.history.records import Operation
-from chaosctl.analysis.importing.nemesis import NEMESIS, NemesisLog
+from chaosctl.analysis.history.records import FaultPhase, FaultRow, Operation
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.text import shorten
 
@@ -35,6 +35,12 @@ TRANSACTIONS_NOTE = "Every value is a list of reads and writes, so each operatio
 NO_INVOCATIONS_NOTE = (
     "The history has no invocations. Each operation counts from the end of the previous one of its process."
 )
+
+
+END_PREFIX = re.compile(r"(?:stop|heal|resume|restart)-?")
+START_PREFIX = re.compile(r"start-?")
+NEMESIS = "nemesis"
+"""The name of Jepsen's fault process, and of a fault whose operations are plain `start` and `stop`."""
 
 
 @dataclass(frozen=True)
@@ -76,13 +82,67 @@ class ProcessNumbers:
 
 
 @dataclass
+class _NemesisLog:
+    """Collects fault rows from the operations of the nemesis.
+
+    The *nemesis* is the process that injects the faults of a Jepsen test. Its operations have no fixed names, so this
+    class follows the conventions:
+
+        start-partition ... stop-partition     a fault named "partition"
+        kill ... start                         a fault named "kill", because `start` restarts the killed nodes
+        start ... stop                         a fault named "nemesis"
+
+    Jepsen logs each operation twice, as it begins and as it ends. A fault starts or ends with the first of the two
+    rows.
+    """
+
+    faults: list[FaultRow] = field(default_factory=list)
+    active_occurrences: dict[str, int] = field(default_factory=dict)
+    """For the name of each active fault, the number that links the row of its start to that of its end."""
+    next_occurrence: int = 0
+    previous_operation: str | None = None
+
+    def add_operation(self, operation: str, value: object, time_ns: int) -> None:
+        """Start or end the faults that an operation names."""
+        if operation == self.previous_operation:  # The operation's second row.
+            return
+        self.previous_operation = operation
+
+        if prefix := END_PREFIX.match(operation):
+            name = operation[prefix.end() :]
+            for active_name in list(self.active_occurrences):
+                if not name or name == active_name:  # A plain `stop` ends all faults.
+                    self._end(active_name, time_ns)
+        elif operation == "start" and "kill" in self.active_occurrences:
+            self._end("kill", time_ns)
+        else:
+            name = START_PREFIX.sub("", operation, count=1) or NEMESIS
+            self._start(name, value, time_ns)
+
+    def _start(self, name: str, value: object, time_ns: int) -> None:
+        if name in self.active_occurrences:
+            return
+        self.active_occurrences[name] = self.next_occurrence
+        self.next_occurrence += 1
+        details = {} if value is None else {"value": value}
+        self._add_row(name, self.active_occurrences[name], "applied", time_ns, details)
+
+    def _end(self, name: str, time_ns: int) -> None:
+        self._add_row(name, self.active_occurrences.pop(name), "healed", time_ns, {})
+
+    def _add_row(self, name: str, occurrence: int, phase: FaultPhase, time_ns: int, details: dict[str, Any]) -> None:
+        row = FaultRow(time=time_ns, occurrence=occurrence, name=name, kind=NEMESIS, phase=phase, details=details)
+        self.faults.append(row)
+
+
+@dataclass
 class HistoryBuilder:
     """Collects the operations, faults and errors of one file. `lines` is its text, for error messages."""
 
     path: Path
     lines: list[str]
     operations: list[Operation] = field(default_factory=list)
-    nemesis: NemesisLog = field(default_factory=NemesisLog)
+    nemesis: _NemesisLog = field(default_factory=_NemesisLog)
     diagnostics: list[Diagnostic] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     """Sentences that tell the user what the builder had to assume."""

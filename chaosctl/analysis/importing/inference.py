@@ -14,8 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.checks.consistency.model_choice import fits_model
-from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, has_keys, values_name_mutexes
+from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, fits_model, has_keys, values_name_mutexes
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS
 from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex

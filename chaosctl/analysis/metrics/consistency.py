@@ -29,6 +29,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import COMPARE_BY_WORKLOAD, visibility_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,
+    AnyOf,
     Dimension,
     Direction,
     Observation,
@@ -36,7 +37,6 @@ from chaosctl.analysis.metrics.metric import (
     counts_by_phase,
     shares_by_phase,
 )
-from chaosctl.analysis.metrics.needs import AnyOf
 
 WORKLOADS_WITH_FINAL_READS = tuple(COMPARE_BY_WORKLOAD)
 

@@ -21,13 +21,13 @@ from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
 from chaosctl.analysis.metrics.metric import (
     PHASES,
+    AnyOf,
     Dimension,
     Direction,
     Interval,
     Observed,
     longest_duration,
 )
-from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.analysis.metrics.transfers import transfers_of
 
 

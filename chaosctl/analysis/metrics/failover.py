@@ -22,8 +22,16 @@ from chaosctl.analysis.history.leadership import LeaderTerm, leader_at
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.history.spans import clip_span
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, longest_duration
-from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
+from chaosctl.analysis.metrics.metric import (
+    FAULT,
+    LEADER,
+    AnyOf,
+    Dimension,
+    Direction,
+    Interval,
+    Observed,
+    longest_duration,
+)
 from chaosctl.support.units import NS_PER_S
 
 SILENCING_FAULTS = ("crash", "pause", "partition")

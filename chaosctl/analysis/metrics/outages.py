@@ -23,8 +23,7 @@ from chaosctl.analysis.history.phases import ALL, BEFORE, Side
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span, clip_span
 from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
-from chaosctl.analysis.metrics.needs import FAULT
+from chaosctl.analysis.metrics.metric import FAULT, Dimension, Direction, Observed
 from chaosctl.support.units import NS_PER_S
 
 

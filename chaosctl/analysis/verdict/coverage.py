@@ -44,9 +44,8 @@ from chaosctl.analysis.verdict.advice import (
     load_key,
     unmatched_answers_clause,
 )
-from chaosctl.analysis.verdict.calm import why_unavailable
 from chaosctl.analysis.verdict.machine import describe_busy_machine
-from chaosctl.analysis.verdict.steady_state import why_not_steady
+from chaosctl.analysis.verdict.steady_state import why_not_steady, why_unavailable
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""

@@ -1,4 +1,4 @@
-"""Decides whether the system worked just before the first fault: the "steady state" of chaos engineering.
+"""Decides whether the system worked without faults: the "steady state" of chaos engineering.
 
 If it did not, the run cannot show what the faults did to it, and `coverage` makes the verdict unknown. The system is
 steady if most operations succeed and, where the system has a leader, some node leads. Only a short *window* before the
@@ -9,21 +9,27 @@ fault counts, and no time before the first success, when the nodes are still sta
 
 Even a healthy system may fail in the window if the fault hits its start-up, or if the network always loses messages.
 It is then enough that the system worked at some time in the run.
+
+The *calm* times of a run are those before its first fault, and in a stepwise run those from a recovery to the next
+fault. `why_unavailable` looks at all of them, because `why_not_steady` looks only at the last moment before the first
+fault, when an overload may not show yet.
 """
 
 from collections.abc import Iterator
 from math import ceil
+from statistics import mean
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time
-from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned, StepEnded
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.leadership import leader_sets_between
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import ORDINARY_REFUSALS, FaultRow
+from chaosctl.analysis.history.records import END_OF_TIME, NOT_SENT, ORDINARY_REFUSALS, FaultRow
 from chaosctl.analysis.history.trials import TrialEnded
-from chaosctl.analysis.verdict.advice import advice_on_failures, error_text, load_key
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.analysis.verdict.advice import advice_on_failures, error_text, load_key, timeout_advice
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, round_rate
 
 STEADY_WINDOW_NS = 500 * NS_PER_MS
 """The system must be steady for this long before the first fault."""
@@ -36,6 +42,18 @@ MAX_STARTUP_NS = 3 * NS_PER_S
 
 MIN_SUCCESS_SHARE = 0.9
 """Minimum share of the operations in that window that must have succeeded."""
+
+
+MIN_CALLS = 10
+"""Fewer operations show no share."""
+
+MIN_AVAILABILITY = 0.5
+
+MAX_LATE_SHARE = 0.2
+"""If more operations than this get no answer in time, the service is overloaded."""
+
+LOAD_SHARE = 0.4
+"""A rate should be this share of what a service can serve. Operations come at random times, and form queues."""
 
 
 class _Window(NamedTuple):
@@ -65,6 +83,34 @@ def why_not_steady(recording: Recording) -> list[str]:
     if hit_startup or worked_on_lossy_network:
         return list(_problems_in_whole_run(recording, first_fault.time))
     return list(_problems_in_window(recording, window))
+
+
+def why_unavailable(recording: Recording) -> list[str]:
+    """Return why a service did not serve its workload in the calm times; nothing if it did."""
+    info = recording.info
+    if info.sees_messages or info.is_lossy or info.is_scripted:
+        return []
+    spans = _calm_spans(recording)
+    calls = [
+        call
+        for call in workload_calls(recording)
+        if any(start <= call.due_ns and call.ended_ns < end for start, end in spans)
+    ]
+    late = [call for call in calls if call.error == "net-timeout" or (call.is_answered and not call.is_in_time)]
+    served_count = sum(call.is_in_time for call in calls)
+    summary = f"Without any fault, only {served_count} of {len(calls)} operations were served"
+    if len(calls) >= MIN_CALLS and len(late) > MAX_LATE_SHARE * len(calls):
+        return [f"{summary} in time. {_rate_advice(recording)}"]
+    if len(calls) >= MIN_CALLS and _best_availability(calls) < MIN_AVAILABILITY:
+        failures = [call for call in calls if not call.is_in_time]
+        failure = next((call for call in failures if call.error != NOT_SENT), failures[0])
+        return [f"{summary} ({error_text(failure)}). Remove the cause. {_rate_advice(recording)}"]
+
+    _, first_fault_ns = spans[0]
+    for copy in events_of(recording, CopyFailed):
+        if copy.time < first_fault_ns:
+            return [f"Under load, the scenario failed without any fault ({copy.why}). {_rate_advice(recording)}"]
+    return []
 
 
 def _startup_end_ns(recording: Recording) -> int:
@@ -158,3 +204,34 @@ def _startup_advice(recording: Recording, fault_ns: int) -> str:
     # Double the time before the fault, wait at least for the first success, and add a second for the window.
     later_s = ceil(max(2 * fault_ns, _startup_end_ns(recording)) / NS_PER_S) + 1
     return f'Add {later_s - fault_ns // NS_PER_S} s to "duration" and to "at" of each fault.'
+
+
+def _calm_spans(recording: Recording) -> list[tuple[int, int]]:
+    fault_times = [row.time for row in recording.faults if row.phase == "applied"]
+    recoveries = [step.time for step in events_of(recording, StepEnded) if step.has_recovered]
+    return [
+        (start, min((time for time in fault_times if time >= start), default=END_OF_TIME)) for start in (0, *recoveries)
+    ]
+
+
+def _best_availability(calls: list[Call]) -> float:
+    """Return the availability of the best node. A follower may refuse all that its leader serves."""
+    nodes = {call.invoked.node for call in calls}
+    return max(mean(int(call.is_in_time) for call in calls if call.invoked.node == node) for node in nodes)
+
+
+def _rate_advice(recording: Recording) -> str:
+    """Advise a rate from the fastest answers, which have not waited in a queue. It is at most half of the run's."""
+    answered = [call for call in calls_of(recording) if call.is_answered]
+    if recording.info.is_closed_loop:
+        return f"Reduce {load_key(recording)}."
+    if not answered:
+        return timeout_advice(recording)
+    fastest_ns: dict[str, int] = {}
+    for call in answered:
+        latency_ns = call.elapsed_ns - call.last.waited  # The rows of the warm-up were moved to time 0.
+        fastest_ns[call.invoked.f] = min(latency_ns, fastest_ns.get(call.invoked.f, END_OF_TIME))
+    sent_per_s = len(workload_calls(recording)) * NS_PER_S / max(recording.info.end_ns, 1)
+    requests_per_s = min(sent_per_s / 2, LOAD_SHARE * NS_PER_S / max(mean(fastest_ns.values()), 1))
+    per_copy = next((learned.request_count for learned in events_of(recording, ScenarioLearned)), 1)
+    return f"Set workload.rate = {round_rate(requests_per_s / max(per_copy, 1)):g}."

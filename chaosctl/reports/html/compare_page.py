@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from chaosctl.analysis.history.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument, label_text
 from chaosctl.reports.formatting import PHASE_LABELS, format_metric, join_nonempty
-from chaosctl.reports.html.plots import BOTTOM_Y
+from chaosctl.reports.html.plots import BOTTOM_Y, Scale, fault_bands
 from chaosctl.reports.html.search_page import (
     MAX_ROWS,
     WORST_RUN_NOTE,
@@ -27,9 +27,8 @@ from chaosctl.reports.html.search_page import (
     Table,
     render_search_page,
 )
-from chaosctl.reports.html.timeline import Scale, fault_bands
 from chaosctl.reports.searches import compare_text
-from chaosctl.reports.searches.compare_table import Row
+from chaosctl.reports.searches.compare_text import Row
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.text import printable
 from chaosctl.support.units import to_ns

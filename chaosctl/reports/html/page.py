@@ -15,17 +15,18 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.search_documents import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
-from chaosctl.reports.html import plots
-from chaosctl.reports.html.drawing import drawing_of
+from chaosctl.reports.html import cycle, lanes, plots
+from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import draw
-from chaosctl.reports.html.timeline import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.searches import baseline_text, findings_text
 from chaosctl.reports.sequence import diagram_of
 from chaosctl.reports.sequence.request import diagram_of_request
@@ -57,6 +58,18 @@ def tone_of(verdict: str, exit_code: int) -> str:
     if exit_code == ExitCode.PASSED:
         return "expected" if verdict == "fail" else "pass"
     return "unknown" if exit_code == ExitCode.UNKNOWN else "fail"
+
+
+def drawing_of(recording: Recording, check: CheckResult) -> str | None:
+    """Return the check's drawing as SVG, or None if it has none.
+
+    Two kinds of failure have one. If no order of the operations explains their answers, the history is not
+    linearizable, and `lanes` draws those operations. If transactions depend on each other in a circle, `cycle` draws
+    the circle.
+    """
+    if check.contradiction is not None:
+        return lanes.draw(lanes.picture_of(recording, check.contradiction))
+    return None if check.cycle is None else cycle.draw(recording, check.cycle)
 
 
 def _run_page(run: StoredRun) -> str:

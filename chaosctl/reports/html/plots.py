@@ -7,27 +7,46 @@ Availability is the share of operations that were answered within their timeout.
 equal parts of the run.
 
 This module computes the coordinates, and templates/plots.html.j2 draws them. They are SVG units: y grows downwards.
+
+All plots over time have the same width and margins, so their axes line up. They also share these parts:
+
+    ░░░ crash ░░░              a `Band` shades the time of a fault
+    0 s      1 s      2 s      the `Scale`
 """
 
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import groupby, islice
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT, Operation
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
-from chaosctl.reports.formatting import SLICE_LABELS, format_metric, time_text
-from chaosctl.reports.html.timeline import Scale
+from chaosctl.reports.fault_text import affected_nodes, name_and_kind
+from chaosctl.reports.formatting import SLICE_LABELS, format_metric, time_text, time_ticks
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+# In SVG units. The axis starts to the right of the labels.
+WIDTH = 1000
+LABEL_WIDTH = 110
+RIGHT_MARGIN = 10
+AXIS_WIDTH = WIDTH - LABEL_WIDTH - RIGHT_MARGIN
+MIN_BAND_WIDTH = 2.0  # Even an instant stays visible.
+
+MAX_TICK_STEPS = 12
+
+MAX_BANDS = 1000
+"""Bounds the size of a page."""
+
 
 RESULTS = ("ok", "refused", "starting", "after-fault", "late", "info", "fail", "not-sent", "lost")
 """The CSS class of each result, in drawing order: failures lie on top of successes.
@@ -58,6 +77,41 @@ CELL_GROWTH = 1.4
 MIN_WINDOWS = 10
 MAX_WINDOWS = 300
 OPERATIONS_PER_WINDOW = 3
+
+
+@dataclass(frozen=True)
+class Scale:
+    """Maps the time from 0 to `end_ns` onto the x axis."""
+
+    end_ns: int
+
+    def x(self, time_ns: int) -> float:
+        """Return the x coordinate of a time, clamped to the range."""
+        share = time_ns / max(1, self.end_ns)
+        clamped = max(0.0, min(1.0, share))
+        return round(LABEL_WIDTH + clamped * AXIS_WIDTH, 2)
+
+    def ticks(self) -> Iterator[tuple[float, str]]:
+        """Yield (x, label) for about ten round times."""
+        for time_ns, label in time_ticks(self.end_ns, MAX_TICK_STEPS):
+            yield self.x(time_ns), label
+
+
+@dataclass(frozen=True)
+class Band:
+    """The time in which a fault was active; `where` names its nodes."""
+
+    name: str
+    x: float
+    width: float
+    kind: str = ""
+    where: str = ""
+
+
+def fault_bands(phases: Phases, scale: Scale) -> list[Band]:
+    """Return a band for each occurrence of a fault within the scale."""
+    visible = (fault for fault in phases.faults if fault.start_ns <= scale.end_ns)
+    return [_band(fault, scale) for fault in islice(visible, MAX_BANDS)]
 
 
 @dataclass(frozen=True)
@@ -192,6 +246,14 @@ class _LatencyAxis(NamedTuple):
                 yield self.y(latency_ns), f"{latency_ns / NS_PER_MS:g} ms"
             else:
                 yield self.y(latency_ns), f"{latency_ns / NS_PER_S:g} s"
+
+
+def _band(fault: FaultPeriod, scale: Scale) -> Band:
+    left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
+    where = affected_nodes(fault.row)
+    name = printable(f"{name_and_kind(fault.row)} {where}")
+    width = round(max(MIN_BAND_WIDTH, right - left), 2)
+    return Band(name=name, x=left, width=width, kind=printable(fault.row.kind), where=printable(where))
 
 
 def _window_length_ns(end_ns: int, ideal_count: int) -> int:

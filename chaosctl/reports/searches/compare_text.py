@@ -15,17 +15,21 @@ and each column's difference from the first with a confidence interval.
 A metric is measured for each phase: before, during and after the faults, and the whole run. It may be split further by
 side of a partition, by outcome or by operation. Each such measurement is a slice (`ComparedMetric`), and can get a row.
 
-This module chooses the rows and formats their cells, for text and Markdown. `compare_table.py` aligns them.
+`table_rows` chooses the rows and formats their cells, for text, Markdown and HTML.
 """
+
+from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from textwrap import wrap
+from typing import NamedTuple
 
 from chaosctl.analysis.history.files.search_documents import (
     ColumnSummary,
     ColumnValue,
     ComparedMetric,
     CompareDocument,
+    LabelPart,
     label_text,
 )
 from chaosctl.reports.ci import markdown
@@ -37,10 +41,9 @@ from chaosctl.reports.formatting import (
     join_nonempty,
     with_deadline,
 )
-from chaosctl.reports.searches.compare_table import Cell, Row, table_lines
 from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import printable
+from chaosctl.support.text import align_table, printable
 
 CLIENT_METRICS = (
     "availability",
@@ -93,7 +96,16 @@ DETAILS_LEGEND = (
 )
 DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
 
-NOT_MEASURED = Cell("-")
+
+class _Cell(NamedTuple):
+    """One variant's value in one row, as text."""
+
+    value: str = ""
+    change: str = ""
+    """The difference from the first column, its confidence interval, and "better" or "worse" if it is significant."""
+
+
+NOT_MEASURED = _Cell("-")
 
 
 def render(
@@ -108,7 +120,7 @@ def render(
     table = list(table_rows(document, symbols, metrics, details=details))
     labels = [column["label"] for column in document["columns"]]
     lines = [str(headline(document, symbols))]
-    lines += table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
+    lines += _table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
 
     lines.append("")
     for paragraph in (legend(document, table, DETAILS_LEGEND if details else DETAILS_HINT), *column_notes(document)):
@@ -256,14 +268,51 @@ def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) 
     return ", ".join([metric, *slices])
 
 
-def _verdict_cell(column: ColumnSummary) -> Cell:
+class Row(NamedTuple):
+    """A table row. One without cells is the heading of a section."""
+
+    label: str
+    cells: Sequence[_Cell] = ()
+    section: str | None = None
+    """The label of the heading that this row is below."""
+
+    @property
+    def texts(self) -> list[str]:
+        """The cells without alignment."""
+        return [join_nonempty(" ", *cell) for cell in self.cells]
+
+
+def _table_lines(
+    rows: Sequence[Row], labels: Sequence[Sequence[LabelPart]], width: int, *, repeat_first_column: bool
+) -> Iterator[str]:
+    """Yield the table in blocks that fit `width`, each below an empty line. `labels` has the label of each column.
+
+        nodes            3     5
+        verdict       pass  pass
+        availability  98 %  91 % -7.0pp [-8.1 -5.9] worse
+
+    A table that is too wide is split into blocks of columns, one below the other.
+    """
+    rows = [*_header_rows(labels), *rows]
+    repeated = [0] if repeat_first_column else []
+    block: list[int] = []
+    for column in range(len(labels)):
+        # A block needs one column besides the repeated ones, even if that makes it too wide.
+        if len(block) > len(repeated) and max(map(len, _block_lines(rows, [*block, column]))) > width:
+            yield from ("", *_block_lines(rows, block))
+            block = list(repeated)
+        block.append(column)
+    yield from ("", *_block_lines(rows, block))
+
+
+def _verdict_cell(column: ColumnSummary) -> _Cell:
     """Show a column's verdict, or a count per verdict if the seeds disagree."""
     counts = _verdict_counts(column)
     if not counts:
         return NOT_MEASURED
     if len(counts) == 1:
-        return Cell(next(iter(counts)))
-    return Cell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
+        return _Cell(next(iter(counts)))
+    return _Cell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
 
 
 def _verdict_counts(column: ColumnSummary) -> dict[str, int]:
@@ -279,19 +328,19 @@ def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
         yield Row(title)
     for check in violated:
         counts = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
-        yield Row(printable(check), tuple(map(Cell, counts)), title)
+        yield Row(printable(check), tuple(map(_Cell, counts)), title)
 
 
-def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> Cell:
+def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> _Cell:
     """Show the expected verdict, and a sign if the column did not meet it."""
     verdict, _label = VERDICT_AND_LABEL[ExitCode(column["exit_code"])]
-    return Cell(column["expected"], "" if verdict == "pass" else symbols.verdicts[verdict])
+    return _Cell(column["expected"], "" if verdict == "pass" else symbols.verdicts[verdict])
 
 
 # Cells.
 
 
-def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> Cell:
+def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> _Cell:
     """Format one column's value of a metric, and with `details` its difference. `seeds` is how many seeds ran."""
     if value is None:
         return NOT_MEASURED
@@ -299,8 +348,8 @@ def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: b
     suffix = f" [{value['seeds']}]" if value["seeds"] < seeds else ""
     median = prefix + _format_value(value["median"], unit) + suffix
     if not details or "difference" not in value:
-        return Cell(median)
-    return Cell(
+        return _Cell(median)
+    return _Cell(
         median, join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
     )
 
@@ -352,3 +401,21 @@ def _format_value(value: float, unit: str) -> str:
     if unit == "share":
         return format_metric(value, unit)
     return format_metric(float(f"{value:.3g}") if abs(value) < 1000 else round(value), unit)
+
+
+def _header_rows(labels: Sequence[Sequence[LabelPart]]) -> Iterator[Row]:
+    """Yield a row for each setting that varies, such as `nodes`. All columns vary the same settings."""
+    for number, part in enumerate(labels[0]):
+        values = [label[number]["value"] if number < len(label) else "" for label in labels]
+        yield Row(printable(part["key"]), [_Cell(printable(value)) for value in values])
+
+
+def _block_lines(rows: Sequence[Row], block: Sequence[int]) -> list[str]:
+    """Return the lines of these columns. Values line up on their right, and changes on their left."""
+    table = [[f"  {row.label}" if row.section else row.label] for row in rows]
+    for column in block:
+        cells = [row.cells[column] if row.cells else _Cell() for row in rows]
+        change_width = max(len(cell.change) for cell in cells)
+        for texts, cell in zip(table, cells, strict=True):
+            texts.append(f"{cell.value} {cell.change:<{change_width}}" if change_width else cell.value)
+    return align_table(table)

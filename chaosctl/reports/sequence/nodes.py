@@ -5,10 +5,12 @@ diagram.py later decides what to leave out. A *wall* is a partition into two sid
 A *turn* is a node's winning or losing the lead.
 """
 
+import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
+from typing import Any
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import own_exits
@@ -18,12 +20,12 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
-from chaosctl.node.messages import RUNNER
-from chaosctl.reports.sequence.captions import answer_words, request_words, words_for
+from chaosctl.node.messages import RUNNER, error_name
 from chaosctl.reports.sequence.diagram import Arrow, Diagram, Lifeline, Note, NoteKind, Rank, Step
 from chaosctl.reports.sequence.faults import fault_notes
 from chaosctl.reports.sequence.scene import MAX_SCRIPTED_CALLS, Scene, choose_scene
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Sent, Thread
+from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
 FAR_CLIENT = f"{CLIENT} "
@@ -35,6 +37,16 @@ MAX_EXPLAINED_TURNS = 6
 
 MIN_LATE_NS = 20 * NS_PER_MS
 """A message that a fault delayed for longer gets a second row where it arrives."""
+
+
+MAX_VALUE_CHARS = 28
+MAX_ITEMS = 4
+MAX_DEPTH = 3
+MAX_DEFAULT_FIELDS = 2
+
+UNINFORMATIVE_FIELDS = frozenset({"type", "src", "msg_id", "in_reply_to", "client", "client_msg_id", "gid"})
+
+_FIELD = re.compile(r"\{(\w+)(?:\.(\w+))?\}")
 
 
 def diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagram:
@@ -56,6 +68,59 @@ def diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagra
         terms=terms_of(recording),
         wall=(wall_position, wall) if wall and wall_position else None,
     )
+
+
+def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
+    """Return the caption with its fields filled in. Without one, return the name and the first fields.
+
+        caption                            fields                         words
+        "vote {granted}, term {term}"      granted = true, term = 2       vote yes, term 2
+        none                               type = "ack", slot = 7         ack, slot 7
+
+    Captions come from run.json, and fields from the nodes. Both are untrusted, so `str.format` is not used.
+    """
+    if name == "error" and isinstance(fields.get("code"), int):
+        return error_name(fields["code"])
+    if caption is None:
+        telling = [
+            (key, value) for key, value in fields.items() if key not in UNINFORMATIVE_FIELDS and type(value) is not dict
+        ]
+        clauses = [f"{key} {value_text(value)}" for key, value in telling if value_text(value)][:MAX_DEFAULT_FIELDS]
+        return printable(", ".join([name.replace("_", " "), *clauses]))
+
+    def fill(field: re.Match[str]) -> str:
+        value = fields.get(field[1])
+        if field[2]:  # "{held.task}"
+            value = value.get(field[2]) if isinstance(value, dict) else None
+        return value_text(value)
+
+    first, *others = caption.split(", ")
+    clauses = [clause for clause in others if all(map(fill, _FIELD.finditer(clause)))]
+    return printable(", ".join(_FIELD.sub(fill, clause).strip() for clause in [first, *clauses]))
+
+
+def value_text(value: Any, depth: int = 0) -> str:
+    """Return a JSON value in few words, such as "yes", "a0 -10", or "2.n1" for a ballot. It is "" for an empty one."""
+    match value:
+        case None:
+            return ""
+        case bool():
+            return "yes" if value else "no"
+        case [int(number), str(node)]:
+            text = f"{number}.{node}"
+        case list() | dict() if depth == MAX_DEPTH:
+            text = "..."
+        case dict():
+            text = " ".join(f"{key} {value_text(item, depth + 1)}" for key, item in list(value.items())[:MAX_ITEMS])
+            text += " ..." * (len(value) > MAX_ITEMS)
+        case list() if len(value) > MAX_ITEMS:
+            text = f"{len(value)} items"
+        case list():
+            items = [value_text(item, depth + 1) or "?" for item in value]
+            text = f"[{' '.join(items)}]" if items else ""
+        case _:
+            text = str(value)
+    return printable(text, MAX_VALUE_CHARS)
 
 
 class _Drawing:
@@ -169,12 +234,12 @@ class _Drawing:
                 time_ns=row.time,
                 senders=(client,),
                 receivers=(row.node,),
-                label=request_words(call),
+                label=_request_words(call),
                 arrived_ns=(request and request.delivered_ns) or 0,
                 lost=frozenset([row.node] if request and request.lost_because else []),
                 rank=rank,
             )
-        label = answer_words(call)
+        label = _answer_words(call)
         reply = self._replies.get(index)
         if reply is not None and reply.delivered_ns is not None and reply.delivered_ns <= row.time:
             sender = reply.row.process
@@ -339,3 +404,27 @@ def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:
     if any(role in telling and leaders.intersection(info.placement[role]) for role in own_roles[:1]):
         return ("standby",)  # One of the few nodes that can replace the leader.
     return own_roles[: 1 if info.leader_event else None]
+
+
+def _request_words(call: Call) -> str:
+    """Return "propose 7", or "write key 1: 36" for an operation on one of several keys."""
+    match call.invoked.f, call.invoked.value:
+        case "read" | "write" | "cas" as f, [int() | str() as key, value]:
+            return printable(f"{f} key {value_text(key)}: {value_text(value)}".removesuffix(": "))
+    return printable(f"{call.invoked.f} {value_text(call.invoked.value)}".strip())
+
+
+def _answer_words(call: Call) -> str:
+    """Return "ok: 36", without what only repeats the request, or "read: timeout". An error often comes late."""
+    if call.outcome != "ok":
+        return printable(f"{call.invoked.f}: {call.error or 'no answer'}")
+    request, result = call.invoked.value, call.result
+    if isinstance(request, dict) and isinstance(result, dict):
+        result = {key: value for key, value in result.items() if request.get(key) != value}
+    elif isinstance(request, list) and result == request:
+        result = None
+    elif call.invoked.f == "read" and isinstance(request, list) and isinstance(result, list) and len(result) == 2:
+        result = "nothing" if result[1] is None else result[1]
+    if isinstance(result, int | str) and call.invoked.f in ("read", "propose"):
+        return f"ok: value {value_text(result)}"  # A bare number would look like a status code.
+    return f"ok: {value_text(result)}" if value_text(result) else "ok"

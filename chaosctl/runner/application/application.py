@@ -8,6 +8,7 @@ This module only waits and records. The check `effects` judges the last reading.
 """
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from chaosctl.analysis.history.effects import (
@@ -18,12 +19,14 @@ from chaosctl.analysis.history.effects import (
     Reading,
     RequestAttempt,
     Trace,
+    WaitEnding,
     trace_ids,
 )
 from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.analysis.history.records import Operation, UnservedOperation
+from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
+from chaosctl.analysis.verdict.machine import lost_to_delays_ns
 from chaosctl.experiment.model import Experiment
-from chaosctl.runner.application.final_wait import FinalWait
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
@@ -210,6 +213,92 @@ class Application:
     def _make_traces(self, reading: Reading) -> list[Trace]:
         traces = [] if reading.error else trace_ids(self.contracts, self._attempts, reading)
         return [trace for trace in traces if trace.id not in self.judged_ids]
+
+
+class FinalWait:
+    """Follows the readings of one wait. `deadline_ns` counts from `since_ns`, and is 0 if the file has none.
+
+    A missing effect may only be late: a job queue can bring work back after minutes, and then sometimes twice. So
+    `Application` keeps taking readings until one of these ends the wait:
+
+        idle        no work is pending, and the readings have not changed for `settle_ns`
+        timeout     the work that is left has not decreased for `timeout_ns` plus `settle_ns`
+        deadline    the file's `expect.deadline` has passed; with a deadline, the timeout does not apply
+        backlog     the deadline has passed while the work was still decreasing
+
+    After "idle" and "deadline", the check counts a missing effect as lost. After the other two, it may still be late.
+    """
+
+    def __init__(self, since_ns: int, settle_ns: int, timeout_ns: int, deadline_ns: int) -> None:
+        self.overtime_ns = 0
+        """How long the wait was extended to make up for a busy machine."""
+        self._since_ns = since_ns
+        self._settle_ns = settle_ns
+        self._timeout_ns = timeout_ns
+        self._deadline_ns = deadline_ns
+
+        self._previous_reading: Reading | None = None
+        self._last_change_ns = since_ns
+        self._least_work = math.inf
+        self._last_progress_ns = since_ns
+        self._due_ns: int | None = None  # When the wait would have ended on a quiet machine.
+
+    def add_reading(
+        self, reading: Reading, incomplete: int, now_ns: int, stalls: Sequence[Stall] = ()
+    ) -> WaitEnding | None:
+        """Take the next reading, with the number of IDs that lack an effect. Return why the wait is over, or None.
+
+        `stalls` are the times at which a busy machine kept a process from running. The application could not work
+        then, so before an effect counts as lost, the wait is extended by the time that they disturbed. If they
+        disturbed 2 s of a wait that would end after 5 s, it ends after 7 s. The extension is at most the timeout.
+        """
+        ending = self._ending_on_quiet_machine(reading, incomplete, now_ns)
+        seems_lost = ending == "idle" and incomplete > 0
+        if not seems_lost:
+            self._due_ns = None
+            self.overtime_ns = 0
+            return ending
+
+        if self._due_ns is None:
+            self._due_ns = now_ns
+        self.overtime_ns = now_ns - self._due_ns
+        # A stall that is tiny compared with the wait makes no difference.
+        min_delay_ns = MIN_DELAY_SHARE * (self._due_ns - self._since_ns)
+        disturbed_ns = lost_to_delays_ns(stalls, self._since_ns, now_ns, min_delay_ns)
+        return ending if self.overtime_ns >= min(disturbed_ns, self._timeout_ns) else None
+
+    def _ending_on_quiet_machine(self, reading: Reading, incomplete: int, now_ns: int) -> WaitEnding | None:
+        """Take the next reading, and return why the wait would be over if the machine had not stalled, or None."""
+        # The queries run one after the other, so a job that moves between two queues may be missed in both. A single
+        # idle reading therefore proves nothing: it must repeat.
+        is_stable = reading == self._previous_reading and now_ns - self._last_change_ns >= self._settle_ns
+        self._track_progress(reading, incomplete, now_ns)
+        without_progress_ns = now_ns - self._last_progress_ns
+
+        # The file's deadline allows missing effects that much time, even if the application looks idle.
+        must_use_deadline = incomplete > 0 and self._deadline_ns > 0
+        if reading.is_idle and is_stable and not must_use_deadline:
+            return "idle"
+        if not self._deadline_ns:
+            return "timeout" if without_progress_ns >= self._timeout_ns + self._settle_ns else None
+        if now_ns - self._since_ns < self._deadline_ns:
+            return None
+
+        # The first reading always counts as progress. With a deadline shorter than `settle_ns`, that alone would look
+        # like recent progress. So the progress must also lie in the second half of the wait.
+        is_still_working = without_progress_ns < min(self._settle_ns, self._deadline_ns // 2)
+        return "backlog" if is_still_working else "deadline"
+
+    def _track_progress(self, reading: Reading, incomplete: int, now_ns: int) -> None:
+        """Note when the reading last changed, and when the remaining work last fell to a new low."""
+        if reading != self._previous_reading:
+            self._previous_reading = reading
+            self._last_change_ns = now_ns
+
+        work = incomplete + sum(reading.pending.values())
+        if not reading.error and work < self._least_work:
+            self._least_work = work
+            self._last_progress_ns = now_ns
 
 
 def contracts_of(experiment: Experiment) -> dict[str, Contract]:

@@ -5,8 +5,7 @@ from functools import partial
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET
 from chaosctl.runner.application.traffic import Traffic
-from chaosctl.runner.cluster.envelope import Envelope, Header
-from chaosctl.runner.cluster.router import DropReason, Listener, Router
+from chaosctl.runner.cluster.router import DropReason, Envelope, Header, Listener, Router
 from chaosctl.runner.workloads.clients import Clients
 
 

@@ -13,6 +13,9 @@ The sender is the process that wrote the line, not its `src`, since nodes may fo
 This is the hot path: bodies stay encoded, and the clock is normally read once per message.
 """
 
+from __future__ import annotations
+
+import re
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, Literal, Protocol
@@ -37,17 +40,6 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Delivery, Network
 from chaosctl.node.messages import RUNNER
-from chaosctl.runner.cluster.envelope import (
-    ENVELOPE_TEMPLATE,
-    MAX_JSON_DEPTH,
-    Envelope,
-    Header,
-    decode_envelope,
-    decode_header,
-    decode_object,
-    encode,
-    is_too_deep,
-)
 from chaosctl.runner.cluster.maelstrom_services import Service
 from chaosctl.runner.cluster.members import INIT_CLIENT, Members
 from chaosctl.runner.recording.journal import Journal
@@ -59,6 +51,39 @@ DropReason = Literal["dest-dead", "inbox-full", "late", "never-asked", "nobody-a
 
 MAX_QUOTED_BYTES = 200
 """How much of a malformed line is recorded."""
+
+
+MAX_JSON_DEPTH = 100
+"""Deeper nesting could overflow the stack of code that walks a message recursively."""
+
+ENVELOPE_TEMPLATE = b'{"src":"%b","dest":"%b","body":%b}'
+"""An envelope around a body that is already encoded."""
+
+_BRACKET = re.compile(rb'"(?:[^"\\]|\\.)*"|(?P<open>[\[{])|(?P<close>[\]}])')
+"""Also matches whole strings, so that the brackets in them are skipped."""
+
+
+class Envelope(msgspec.Struct, gc=False):
+    """Maelstrom's envelope. Unknown keys are ignored.
+
+        {"src": "n1", "dest": "n2", "body": {"type": "read", "msg_id": 7, "key": "x"}}
+
+    The router decodes only the `Envelope`, and the `Header` fields of the body. The rest stays encoded.
+    """
+
+    src: str
+    dest: str
+    body: msgspec.Raw
+    service_ns: int | None = None
+    """In the answer of an adapter, which stands in for a real service: how long it waited for that service."""
+
+
+class Header(msgspec.Struct, gc=False):
+    """The fields of a body that routing needs."""
+
+    type: str = ""
+    msg_id: int | None = None
+    in_reply_to: int | None = None
 
 
 class Listener(Protocol):
@@ -115,7 +140,7 @@ class Router:
 
     def route_node_line(self, node: str, line: bytes) -> None:
         """Route a line from a node's stdout. An invalid line is recorded as a problem of the node."""
-        if self._distrusts_lines and is_too_deep(line):
+        if self._distrusts_lines and _is_too_deep(line):
             self._report_bad_line(
                 node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep"
             )
@@ -321,6 +346,27 @@ class Router:
     def _report_bad_line(self, node: str, problem: type[Problem], line: bytes, why: str) -> None:
         excerpt = line[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
         self._journal.event(problem, node=node, line=excerpt, why=why)
+
+
+decode_envelope = msgspec.json.Decoder(Envelope).decode
+decode_header = msgspec.json.Decoder(Header).decode
+decode_object = msgspec.json.Decoder(dict[str, Any]).decode
+encode = msgspec.json.Encoder().encode
+
+
+def _is_too_deep(line: bytes) -> bool:
+    """Return whether JSON is nested deeper than `MAX_JSON_DEPTH`, without decoding it."""
+    if line.count(b"[") + line.count(b"{") <= MAX_JSON_DEPTH:
+        return False  # Almost every line ends here, without the slower scan.
+    depth = 0
+    for bracket in _BRACKET.finditer(line):
+        if bracket["open"]:
+            depth += 1
+        elif bracket["close"]:
+            depth -= 1
+        if depth > MAX_JSON_DEPTH:
+            return True
+    return False
 
 
 def _alter_body(line: bytes, delivery: Delivery) -> bytes:

@@ -1,4 +1,4 @@
-"""Protects a simulation from calls whose results do not follow from the seed.
+"""Protects a simulation from calls whose results do not follow from the seed, and from endless loops.
 
 One `time.time()` in a pattern would make a failure impossible to replay. So the standard library's clocks, random
 functions, files, sockets and threads are patched during a simulation. They raise if a node's task or one of the
@@ -13,6 +13,7 @@ tests/patterns/test_lint.py covers those.
 import builtins
 import os
 import random
+import signal
 import socket
 import sys
 import threading
@@ -26,6 +27,7 @@ from typing import Any, NamedTuple
 
 import trio
 
+from chaosctl.runner.runtimes.virtual_clock import VirtualClock
 from chaosctl.support.error_messages import user_files
 
 current_node: ContextVar[str | None] = ContextVar("current_node", default=None)
@@ -53,6 +55,13 @@ RANDOM_FUNCTIONS = (
 CLOCK_FUNCTIONS = "time time_ns monotonic monotonic_ns perf_counter perf_counter_ns process_time process_time_ns"
 
 
+CHECK_INTERVAL_S = 1.0
+"""CPU time between two checks."""
+
+MAX_BUSY_S = 15.0
+"""CPU time without a simulation step after which the run is ended."""
+
+
 class NotInSimulationError(RuntimeError):
     """Simulated code made a call whose result does not follow from the seed."""
 
@@ -71,6 +80,50 @@ def forbid_nondeterminism() -> Iterator[None]:
             _ACTIVE_GUARDS.remove(token)
             if not _ACTIVE_GUARDS:
                 _install(_ORIGINALS)
+
+
+class BusyLoop(BaseException):
+    """Interrupts a busy loop. It is a BaseException so that `except Exception` in a pattern cannot swallow it."""
+
+
+@contextmanager
+def stop_busy_loops(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator[None]:
+    """End the simulation if a node computes for `MAX_BUSY_S` without awaiting.
+
+    Once `is_interrupted` returns True, as after Ctrl-C, the limit drops to one check. The watchdog uses a signal, so it
+    does nothing outside of the main thread, or on Windows.
+
+    trio cannot interrupt such a task, and the virtual clock never gets a turn to notice it. So a timer signal fires
+    after every second of CPU time, and its handler checks whether the simulation has taken a step since the last
+    signal.
+    """
+    if threading.current_thread() is not threading.main_thread() or not hasattr(signal, "setitimer"):
+        yield
+        return
+
+    interval_s = min(CHECK_INTERVAL_S, MAX_BUSY_S)
+    last_position: tuple[int, int] | None = None
+    stuck_s = 0.0
+
+    def on_alarm(_signal: int, _frame: FrameType | None) -> None:
+        nonlocal last_position, stuck_s
+        position = (clock.now_ns, clock.steps)  # `steps` restarts at 0 when time advances, so we need both.
+        stuck_s = stuck_s + interval_s if position == last_position else 0.0
+        last_position = position
+
+        limit_s = interval_s if is_interrupted() else MAX_BUSY_S
+        node = current_node.get()  # The handler runs in the context of the interrupted task. None if that is no node.
+        if stuck_s >= limit_s and node is not None:
+            clock.end_by_limit(f"{node} computed for {stuck_s:g} s of CPU time and never waited")
+            raise BusyLoop
+
+    previous_handler = signal.signal(signal.SIGVTALRM, on_alarm)
+    signal.setitimer(signal.ITIMER_VIRTUAL, interval_s, interval_s)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.signal(signal.SIGVTALRM, previous_handler)
 
 
 def _make_guarded(owner: Any, name: str, instead: str) -> Callable[..., Any]:

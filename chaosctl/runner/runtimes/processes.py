@@ -15,9 +15,12 @@ A node runs in `settings.directory`, and its stderr goes to `stderr.log` next to
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import signal
+import socket
+from collections import deque
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
@@ -35,8 +38,7 @@ from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.pipes import PIPE_BYTES, Outbox, copy_to_log, read_chunks
 from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProblem, Timer
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, read_excerpt
-from chaosctl.runner.runtimes.supervisor import Exited, Forget, Start, Started, Supervisor
-from chaosctl.runner.runtimes.supervisor_channel import NodePipes, SupervisorChannel
+from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Report, Start, Started, Supervisor
 from chaosctl.runner.runtimes.timers import Timers
 from chaosctl.services.linux.process_tree import descendants, is_waiting, signal_tree
 from chaosctl.support.errors import RunError
@@ -47,6 +49,12 @@ STARTUP_S_PER_NODE = 0.5
 
 DRAIN_TIMEOUT_S = 0.2
 """Time for a node's streams to close after its exit. A child that left the process group may keep them open."""
+
+
+MAX_PENDING_ORDERS = 100_000
+"""Bounds the queue to the supervisor. Only a bug can fill it."""
+
+MAX_DESCRIPTORS_PER_READ = 64
 
 
 class Processes:
@@ -70,7 +78,7 @@ class Processes:
         self.now_ns = self._timers.now_ns  # Called for every message, so it does without a forwarding method.
 
         self._socket = supervisor.socket
-        self._channel = SupervisorChannel(supervisor.socket)
+        self._channel = _SupervisorChannel(supervisor.socket)
         self._running: dict[str, _Process] = {}
         self._unread_line_counts: dict[str, int] = {}
         self._stderr_logs: dict[str, _StderrLog] = {}
@@ -181,7 +189,7 @@ class Processes:
 
     # Reports of the supervisor.
 
-    def _on_started(self, report: Started, pipes: NodePipes) -> None:
+    def _on_started(self, report: Started, pipes: _NodePipes) -> None:
         process = self._running[report.node]
         process.set_pid(report.pid)
         self._nursery.start_soon(self._serve_streams, process, pipes)
@@ -196,7 +204,7 @@ class Processes:
 
     # The streams of a node.
 
-    async def _serve_streams(self, process: _Process, pipes: NodePipes) -> None:
+    async def _serve_streams(self, process: _Process, pipes: _NodePipes) -> None:
         """Serve a node's three streams until it has exited and its output is read, then call `on_exit`."""
         launch = process.launch
         log = Path(launch.settings.directory).parent / "stderr.log"
@@ -219,7 +227,7 @@ class Processes:
         del self._running[launch.node]
         self.on_exit(launch.node, launch.incarnation, process.status)
 
-    async def _read_output(self, process: _Process, pipes: NodePipes, lines: LineSplitter, log: Path) -> None:
+    async def _read_output(self, process: _Process, pipes: _NodePipes, lines: LineSplitter, log: Path) -> None:
         """Report stdout and copy stderr to `log`, until both close or DRAIN_TIMEOUT_S after the process exits."""
         with process.drain_scope:
             async with trio.open_nursery() as nursery:
@@ -352,3 +360,68 @@ def _resolve_command(command: tuple[str, ...]) -> tuple[str, ...]:
         raise RunError(f"system.command: no such program: {command[0]}. Install it, or correct the file.")
     files = (str(Path(word).absolute()) if os.path.isfile(word) else word for word in command[1:])
     return (str(Path(program).absolute()), *files)
+
+
+class _NodePipes(NamedTuple):
+    """The runner's file descriptors for the standard streams of a node."""
+
+    stdin: int
+    stdout: int
+    stderr: int
+
+
+class _SupervisorChannel:
+    """Talks to the supervisor without blocking. `write_orders` and `read_reports` must run as background tasks.
+
+    Both are lines of JSON. `supervisor.py` describes the protocol.
+    """
+
+    def __init__(self, supervisor_socket: socket.socket) -> None:
+        self._socket = supervisor_socket
+        self._orders = Outbox(MAX_PENDING_ORDERS)
+
+    def send(self, order: Order) -> None:
+        """Queue an order for `write_orders`."""
+        is_queued = self._orders.put(msgspec.json.encode(order))
+        assert is_queued, "the supervisor does not take its orders"
+
+    async def write_orders(self) -> None:
+        """Write the queued orders to the socket, until cancelled."""
+        await self._orders.write_to(self._socket.fileno())
+
+    async def read_reports(
+        self, on_started: Callable[[Started, _NodePipes], None], on_exited: Callable[[Exited], None]
+    ) -> None:
+        """Pass on the supervisor's reports until cancelled. Raises RunError if the supervisor exits."""
+        decoder = msgspec.json.Decoder(Report)
+        lines = LineSplitter()
+        # Descriptors arrive beside the bytes, in the same order. Each `Started` report takes the oldest three.
+        descriptors: deque[int] = deque()
+        while True:
+            data, new_descriptors = await self._receive()
+            descriptors.extend(new_descriptors)
+            for line in lines.feed(data):
+                report = decoder.decode(line)
+                if isinstance(report, Started):
+                    pipes = _NodePipes(descriptors.popleft(), descriptors.popleft(), descriptors.popleft())
+                    on_started(report, pipes)
+                elif isinstance(report, Exited):
+                    on_exited(report)
+                else:
+                    raise RunError(report.why)
+
+    async def _receive(self) -> tuple[bytes, list[int]]:
+        """Return the next bytes from the supervisor, and the attached descriptors in non-blocking mode."""
+        await trio.lowlevel.wait_readable(self._socket)
+        try:
+            data, descriptors, flags, _ = socket.recv_fds(self._socket, PIPE_BYTES, MAX_DESCRIPTORS_PER_READ)
+        except ConnectionResetError:
+            data = b""
+        if not data:
+            raise RunError("the process that starts the nodes ended unexpectedly. See stderr for its error.")
+        if flags & socket.MSG_CTRUNC:  # The kernel dropped descriptors that exceed our limit of open files.
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+        for descriptor in descriptors:
+            os.set_inheritable(descriptor, False)  # noqa: FBT003
+            os.set_blocking(descriptor, False)
+        return data, descriptors

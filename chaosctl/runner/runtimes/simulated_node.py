@@ -7,9 +7,12 @@ A killed process runs no cleanup code, but a cancelled task does. So a crash fir
 the node's `finally` blocks cannot send, store or sleep. A pause defers the node's input and timers until it resumes.
 """
 
+from __future__ import annotations
+
 import traceback
 from collections import deque
 from collections.abc import Callable, Mapping
+from random import Random
 from typing import Any, Protocol
 
 import msgspec
@@ -17,8 +20,7 @@ import trio
 from outcome import Error, Value, acapture
 from trio.lowlevel import wait_task_rescheduled
 
-from chaosctl.node.host import Disk
-from chaosctl.runner.runtimes.memory_disk import MemoryDisk
+from chaosctl.node.host import MAX_LOST_SYNCS, Disk
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, MAX_INBOX_LINES
 from chaosctl.runner.runtimes.virtual_clock import Scheduled, VirtualClock, Wakeup
 from chaosctl.support.error_messages import blame
@@ -27,6 +29,10 @@ from chaosctl.support.units import to_ns
 
 FAILED_STATUS = 1
 """The exit status of a node that raised an exception."""
+
+
+Writes = Mapping[str, bytes | None]
+"""New values by key. None deletes the key."""
 
 
 class Program(Protocol):
@@ -83,7 +89,7 @@ class SimulatedHost:
 
     # What the simulation does to the node.
 
-    async def run_program(self, create_program: Callable[["SimulatedHost"], Program]) -> None:
+    async def run_program(self, create_program: Callable[[SimulatedHost], Program]) -> None:
         """Create the program and run it. An exception goes to stderr, as in a process."""
         match await acapture(self._run, create_program):
             case Error(failure):
@@ -139,7 +145,7 @@ class SimulatedHost:
         self.clock.schedule(time_ns, wakeup)
         await wait_task_rescheduled(wakeup.abort)
 
-    def timeout(self, seconds: float) -> "_PausableTimeout":
+    def timeout(self, seconds: float) -> _PausableTimeout:
         return _PausableTimeout(self, self.clock.now_ns + to_ns(seconds))
 
     def transmit(self, line: bytes) -> None:
@@ -166,7 +172,7 @@ class SimulatedHost:
         if self.has_exited:
             raise HostExited
 
-    async def _run(self, create_program: Callable[["SimulatedHost"], Program]) -> None:
+    async def _run(self, create_program: Callable[[SimulatedHost], Program]) -> None:
         with self._scope:
             self._program = create_program(self)
             self._read_soon()
@@ -200,6 +206,60 @@ class SimulatedHost:
         if self.inbox and not self.is_paused and not self.has_exited and self._program is not None:
             self._program.receive(self.inbox.popleft())
             self._read_soon()
+
+
+class MemoryDisk:
+    """The durable state of one node, which it finds again after each restart.
+
+    `random` returns the generator for crashes. It is a function because seeding is slow, and most disks never need it.
+
+    A *sync* makes a batch of writes durable, as fsync does, and is atomic. If the node crashes during a sync, the seed
+    decides whether all of its writes survive or none. The undo log holds the values that the latest syncs replaced. The
+    `lose-tail` fault uses it to imitate a disk that loses writes that it had confirmed.
+    """
+
+    def __init__(self, random: Callable[[], Random]) -> None:
+        self._random = random
+        self._durable: dict[str, bytes] = {}
+        self._undo_log: deque[Writes] = deque(maxlen=MAX_LOST_SYNCS)
+        self._in_flight: Writes | None = None
+
+    def load(self, lost: int) -> dict[str, bytes]:
+        """Permanently undo the last `lost` syncs, and return the contents sorted by key."""
+        for _ in range(min(lost, len(self._undo_log))):
+            self._apply(self._undo_log.pop())
+        return dict(sorted(self._durable.items()))
+
+    def begin_sync(self, writes: Writes) -> None:
+        """Begin a sync; a crash before `finish_sync` leaves all of it or none."""
+        assert self._in_flight is None, "the store begins one sync at a time"
+        self._in_flight = dict(writes)
+
+    def finish_sync(self) -> None:
+        """Make the sync that was begun durable."""
+        assert self._in_flight is not None, "only a sync that was begun can finish"
+        writes, self._in_flight = self._in_flight, None
+        self._undo_log.append({key: self._durable.get(key) for key in writes})
+        self._apply(writes)
+
+    def crash(self) -> None:
+        """Keep or discard the sync in progress, with equal probability."""
+        if self._in_flight is not None:
+            if self._random().getrandbits(1):
+                self.finish_sync()
+            self._in_flight = None
+
+    def wipe(self) -> None:
+        """Erase the contents and the undo log."""
+        self._durable.clear()
+        self._undo_log.clear()
+
+    def _apply(self, writes: Writes) -> None:
+        for key, value in writes.items():
+            if value is None:
+                self._durable.pop(key, None)
+            else:
+                self._durable[key] = value
 
 
 class _PausableTimeout(Scheduled):

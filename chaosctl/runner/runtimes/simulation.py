@@ -20,13 +20,11 @@ from outcome import Error, capture
 from chaosctl.node.seeds import LazyRandom, random_stream
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
 from chaosctl.runner.runtimes.fixed_order import run_in_fixed_order
-from chaosctl.runner.runtimes.guard import current_node, forbid_nondeterminism
-from chaosctl.runner.runtimes.memory_disk import MemoryDisk
+from chaosctl.runner.runtimes.guard import current_node, forbid_nondeterminism, stop_busy_loops
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, OutputProblem
-from chaosctl.runner.runtimes.simulated_node import Machine, Program, SimulatedHost
+from chaosctl.runner.runtimes.simulated_node import Machine, MemoryDisk, Program, SimulatedHost
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, excerpt_of
 from chaosctl.runner.runtimes.virtual_clock import VirtualClock
-from chaosctl.runner.runtimes.watchdog import stop_busy_loops
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 
@@ -47,7 +45,7 @@ def run_simulated(
 
     `create_program` is called whenever `main` starts a node. `events_per_s` limits the average number of events per
     simulated second, by default to one per nanosecond. `is_interrupted` returns True once the user has interrupted the
-    run; see `watchdog.py`.
+    run; see `stop_busy_loops`.
 
     After a deadlock, a busy loop or a flood of events, this cancels `main` and raises LimitReached.
     """

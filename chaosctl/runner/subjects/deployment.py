@@ -11,7 +11,7 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
 from chaosctl.runner.cluster.servers import Servers
-from chaosctl.runner.drivers.driver import Driver, Timed
+from chaosctl.runner.drivers import Driver, Timed
 from chaosctl.runner.health import Health
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal

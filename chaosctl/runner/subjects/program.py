@@ -7,9 +7,8 @@ If that is 2 s, the nodes get at least 3 rounds of 2 s to settle.
 from pathlib import Path
 from typing import Any, cast
 
-from chaosctl.runner.cluster.envelope import Envelope, Header
 from chaosctl.runner.cluster.launch import NodeProgram
-from chaosctl.runner.cluster.router import Router
+from chaosctl.runner.cluster.router import Envelope, Header, Router
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject
 from chaosctl.support.units import NS_PER_S

@@ -35,8 +35,7 @@ from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.launch import NodeProgram
-from chaosctl.runner.drivers.driver import Driver
-from chaosctl.runner.drivers.steps import Steps
+from chaosctl.runner.drivers import Driver, Steps
 from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.subjects.deployment import Deploy, Deployment, Parts
 from chaosctl.runner.trials.client import TrialClient

@@ -2,8 +2,7 @@
 
 - `workload`: the base class. Start here. Most other modules define one workload, or a family of them.
 - `clients`: sends the operations when they are due, through the clients of a `client_pool`.
-- `replies`: decides whether a reply means that the operation happened, did not happen, or may have happened.
-- `operation_log`: writes the operations to the history.
+- `operation_log`: decides from a reply whether the operation happened, and writes it to the history.
 """
 
 WORKLOADS: dict[str, str] = {

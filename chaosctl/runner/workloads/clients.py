@@ -32,8 +32,7 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.client_pool import Client, ClientPool, PendingOperation
-from chaosctl.runner.workloads.operation_log import OperationLog, Sender
-from chaosctl.runner.workloads.replies import outcome_of, outcome_without_reply
+from chaosctl.runner.workloads.operation_log import OperationLog, Sender, outcome_of, outcome_without_reply
 from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Workload
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 

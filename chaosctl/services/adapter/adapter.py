@@ -14,26 +14,28 @@ adapter's:
     3. The runner sends `exit` as its last line. The adapter answers the remaining requests, and exits.
 """
 
+from __future__ import annotations
+
 import os
 import sys
 import threading
 import time
 from collections.abc import Callable
 from functools import partial
+from itertools import count
 from pathlib import Path
-from typing import NoReturn
+from queue import SimpleQueue
+from typing import Any, NoReturn
 
 import msgspec
 
 from chaosctl.node.event import TERMINATED
 from chaosctl.node.host import read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
-from chaosctl.services.adapter.cpu_pinning import PinningUnderLoad
 from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
-from chaosctl.services.adapter.output import JsonObject, Output
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
-from chaosctl.services.adapter.workers import WorkerPool
+from chaosctl.services.adapter.workers import PinningUnderLoad, WorkerPool
 from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.ports import split_address
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power, sync_disk
@@ -45,6 +47,14 @@ from chaosctl.support.errors import SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
 
 POLL_S = 0.02
+
+
+JsonObject = dict[str, Any]
+
+STDOUT_FD = 1
+
+END_OF_OUTPUT = b""
+"""In the queue of lines: ends the writer thread."""
 
 
 def adapter_command() -> tuple[str, ...]:
@@ -76,7 +86,7 @@ def main() -> None:
             sync_disk(data_folder)  # A power cut must not undo the initial setup.
 
     init = msgspec.json.decode(sys.stdin.buffer.readline())
-    output = Output(init["body"]["node_id"], incarnation)
+    output = _Output(init["body"]["node_id"], incarnation)
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
         threading.Thread(target=driver.watch_leader, args=(output.report,), daemon=True).start()
@@ -120,7 +130,7 @@ def _wait_until_ready(driver: SystemDriver, timeout_s: float, *, needs_setup: bo
 # Serving the runner.
 
 
-def _serve(driver: SystemDriver, programs: ServicePrograms, output: Output, timeout_s: float) -> NoReturn:
+def _serve(driver: SystemDriver, programs: ServicePrograms, output: _Output, timeout_s: float) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
     workers = WorkerPool(driver.system.max_clients)
     pinning = PinningUnderLoad()
@@ -145,7 +155,9 @@ def _serve(driver: SystemDriver, programs: ServicePrograms, output: Output, time
     exit_adapter("the runner has gone")
 
 
-def _perform(driver: SystemDriver, message: JsonObject, output: Output, deadline: float, queued_ns: int | None) -> None:
+def _perform(
+    driver: SystemDriver, message: JsonObject, output: _Output, deadline: float, queued_ns: int | None
+) -> None:
     """Do one operation and answer it. `queued_ns` is when it arrived, if all threads were busy then."""
     STOPWATCH.reset(queued_ns)
     reply = _reply_to(message["body"], driver, deadline)
@@ -177,3 +189,67 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
     if field := driver.system.value_field(name):
         reply[field] = value
     return reply
+
+
+class _Output:
+    """Takes messages from any thread.
+
+    One thread writes all lines that are ready in one call, so under load the runner wakes once for many answers.
+
+    An answer is a message of Maelstrom's protocol with one more field. `service_ns` is how long the operation waited
+    for the service, so that its latency can leave out chaosctl's own work:
+
+        {"src": "n1", "dest": "c1", "body": {"type": "read_ok", "value": 5, "in_reply_to": 7}, "service_ns": 410000}
+    """
+
+    def __init__(self, node: str, incarnation: int) -> None:
+        self._node = node
+        self._incarnation = incarnation
+        self._event_numbers = count(1)
+        self._lines: SimpleQueue[bytes] = SimpleQueue()
+        self._writer = threading.Thread(target=self._write_lines, daemon=True)
+        self._writer.start()
+
+    def answer(self, request: JsonObject, body: JsonObject, service_ns: int | None = None) -> None:
+        """Reply to a message. Raises TypeError if `body` is not JSON."""
+        self._send(request["src"], body | {"in_reply_to": request["body"]["msg_id"]}, service_ns)
+
+    def report(self, event: str, term: int | None = None) -> None:
+        """Report an event of this node, as the nodes of built-in patterns do.
+
+        The ID, such as "n1/2/5", has the node, its incarnation and a serial number. The serial numbers begin anew after
+        a restart, so the incarnation keeps the IDs unique. `term` is for events about leaders.
+        """
+        event_id = f"{self._node}/{self._incarnation}/{next(self._event_numbers)}"
+        fields = {} if term is None else {"term": term}
+        self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
+
+    def close(self) -> None:
+        """Wait until all messages so far are written."""
+        self._lines.put(END_OF_OUTPUT)
+        self._writer.join()
+
+    def _send(self, dest: str, body: JsonObject, service_ns: int | None = None) -> None:
+        message = {"src": self._node, "dest": dest, "body": body, "service_ns": service_ns}
+        self._lines.put(msgspec.json.encode(message, enc_hook=_to_builtin) + b"\n")
+
+    def _write_lines(self) -> None:
+        batch: list[bytes] = []
+        while END_OF_OUTPUT not in batch:
+            batch = [self._lines.get()]
+            while not self._lines.empty():
+                batch.append(self._lines.get())
+
+            unwritten = b"".join(batch)
+            # A write may take only a part of the bytes.
+            while unwritten:
+                written_bytes = os.write(STDOUT_FD, unwritten)
+                unwritten = unwritten[written_bytes:]
+
+
+def _to_builtin(value: object) -> object:
+    """Return the built-in value for an instance of a subclass, such as the Int64 of MongoDB's driver."""
+    for builtin_type in (int, float, str):
+        if isinstance(value, builtin_type):
+            return builtin_type(value)
+    raise TypeError(f"it has the type {type(value).__name__}")

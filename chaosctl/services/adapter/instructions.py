@@ -13,9 +13,8 @@ from msgspec.structs import replace
 
 from chaosctl.experiment.application import ports_of
 from chaosctl.experiment.model import Experiment, RequestTable, ServiceTable, SystemTable
-from chaosctl.services.adapter.command import Command
 from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, ServerRecipe
-from chaosctl.services.adapter.program import OncePrograms
+from chaosctl.services.adapter.program import Command, OncePrograms
 from chaosctl.services.linux.packets import PacketNetwork
 from chaosctl.services.linux.tcp_proxy import TcpProxy
 from chaosctl.services.servers.queries import MAX_QUERY_S

@@ -8,19 +8,21 @@ It adds to `HttpService` what an application of several services needs:
 - Queries read those effects, with a GET request or a command.
 """
 
+from __future__ import annotations
+
 import os
+import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from pathlib import Path
 
 import msgspec
 
 from chaosctl.experiment.config_files import write_filled
-from chaosctl.experiment.placeholders import PlaceholderValues
+from chaosctl.experiment.placeholders import PlaceholderValues, fill, fill_text
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.adapter.command import Command
 from chaosctl.services.adapter.http.exchange import APPLICATION_OPERATION, RequestTemplate
 from chaosctl.services.adapter.http.json_paths import parse_body, suggest_path, value_at
 from chaosctl.services.adapter.http.messages import RelayedRequest
@@ -203,6 +205,48 @@ class ProgramWithEffects(Program):
         raise Indeterminate(why)
 
 
+class Command(msgspec.Struct, frozen=True):
+    """A program that runs to its end. Errors call it `name`.
+
+    A failure becomes one line for the user, such as "migrate failed with status 1: ERROR: relation exists".
+    """
+
+    name: str
+    words: list[str]
+    """The program and its arguments, with placeholders."""
+    folder: str | None
+    environment: Mapping[str, str]
+    timeout_s: float
+
+    def run(self, values: PlaceholderValues) -> str:
+        """Fill in the placeholders, and return what the program prints. Raises Refused if it fails.
+
+        Its stderr goes to this node's log.
+        """
+        variables = {name: fill_text(text, values) for name, text in self.environment.items()}
+        try:
+            result = subprocess.run(
+                [fill_text(word, values) for word in self.words],
+                cwd=fill(self.folder, values),
+                env=os.environ | variables,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                errors="replace",
+                timeout=self.timeout_s,
+                check=False,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise Refused(f"{self.name} did not end within {self.timeout_s:g} s.") from error
+        except OSError as error:
+            raise Refused(f"{self.name} cannot start: {error.strerror}.") from error
+
+        sys.stderr.write(result.stderr)
+        if result.returncode:
+            why = _last_error(result.stdout + result.stderr)
+            raise Refused(f"{self.name} failed with status {result.returncode}: {why}")
+        return result.stdout
+
+
 def _write_files(templates: dict[str, str], values: PlaceholderValues) -> None:
     for name, template in templates.items():
         write_filled(template, Path(str(values["data"]), name), values)
@@ -223,3 +267,12 @@ def _ids_or_count_at(document: object, path: str) -> list[object] | None:
 
 def _is_id(value: object) -> bool:
     return type(value) in (int, str)
+
+
+def _last_error(output: str) -> str:
+    """Return the last line that names an error, or else the last line. Indented lines belong to a stack trace."""
+    lines = output.strip().splitlines()
+    for line in reversed(lines):
+        if "error" in line.lower() and not line.startswith(" "):
+            return line
+    return lines[-1] if lines else "no output"

@@ -7,16 +7,16 @@ and the report. So the event is *held* back, and stored until it has been sent:
 - A plain transaction stores its events as rows of the same commit, like an outbox. They are sent afterwards, after a
   restart if necessary.
 - The steps of two-phase commit cannot write rows. Their events, which the role's callback `then` emits, go through an
-  `IntentLog`.
+  `_IntentLog`.
 
 A `gid` is the global ID of a transaction in two-phase commit. A `point` names a step, so that a fault can crash the
 node just before or after it.
 """
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Container, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 import trio
 
@@ -24,11 +24,12 @@ from chaosctl.node.database import LocalTransaction
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point
-from chaosctl.node.reporter import EVENT_PREFIX, EventBuffer, HeldEvent
+from chaosctl.node.reporter import EVENT_PREFIX, EventBuffer, EventReporter, HeldEvent
 from chaosctl.node.role import WriteCallback
+from chaosctl.node.store import NodeStore
+from chaosctl.node.wire import encode, value_decoder
 from chaosctl.services.backends.connection import Connection, ConnectionLost, Pool, ServerLink
 from chaosctl.services.backends.dialect import Dialect, StatementRejected, load_dialect
-from chaosctl.services.backends.intent_log import IntentLog, Step
 
 T = TypeVar("T")
 
@@ -37,6 +38,9 @@ MAX_TRANSACTIONS = 16
 
 MAX_FINISHERS = 4
 """A separate pool, so that a prepared transaction can finish while all other connections wait for its locks."""
+
+
+Step = Literal["prepared", "committed", "aborted"]
 
 
 class SqlDatabase:
@@ -51,7 +55,7 @@ class SqlDatabase:
         self._clock = incarnation.clock
         self._role = role
         self._lock_timeout = lock_timeout
-        self._intent_log = IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
+        self._intent_log = _IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
 
         self._in_doubt: dict[str, None] = {}  # The gids that are prepared but not finished, as an ordered set.
         self._unconfirmed_prepares: set[str] = set()  # The subset whose PREPARE got no answer.
@@ -296,3 +300,64 @@ class SqlTransaction(LocalTransaction):
 
     async def committed_rows(self, prefix: str) -> dict[str, bytes]:
         return await self._call(self._dialect.scan, prefix)
+
+
+class _IntentLog:
+    """The entries of one role, which are the keys of the node's store that start with `prefix`.
+
+    Checks must see the event "committed" exactly if the server has committed. But a node can crash between the
+    statement and the event, and a statement such as COMMIT PREPARED cannot store an event. So `SqlDatabase` works in
+    this order:
+
+    1. Write the events to this log, in the node's own store.
+    2. Run the statement.
+    3. Move the events to the node's *outbox*, which sends them to the runner (node/reporter.py).
+       Delete them from the log.
+
+    After a crash, the server's list of prepared transactions shows whether step 2 took effect. A `gid` is the global ID
+    under which the server lists a transaction.
+    """
+
+    def __init__(self, store: NodeStore, events: EventReporter, prefix: str) -> None:
+        self._store = store
+        self._events = events
+        self._prefix = prefix
+
+    async def record(self, step: Step, gid: str, report: WriteCallback | None) -> list[HeldEvent]:
+        """Call `report`, store the events that it emits durably, and return them unsent.
+
+        `report` is the role's callback that emits the events of the step. The role passes it as `then`, because others
+        see its events only after the step. But it runs now, before the step, and its events are held back. The caller
+        sends them once the statement has succeeded.
+        """
+        held = EventBuffer()
+        if report is not None:
+            with self._events.holding(held):
+                report()
+        if held.events:
+            self._store.write(self._key(step, gid), encode(held.events))
+            await self._store.sync()
+        return held.events
+
+    def forget(self, step: Step, gid: str) -> None:
+        """Delete the entry of a step that has ended. The deletion reaches the disk with the next sync."""
+        self._store.write(self._key(step, gid), None)
+
+    async def recover(self, prepared: Container[str]) -> None:
+        """After a restart, send the events of the steps that the server took, and discard the others.
+
+        `prepared` has the gids that the server lists as prepared now.
+        """
+        keys = sorted(key for key in self._store.memory if key.startswith(self._prefix))
+        for key in keys:
+            step, _, gid = key.removeprefix(self._prefix).partition("/")
+            # PREPARE adds a gid to the server's list, and a commit or rollback removes it.
+            was_taken = gid in prepared if step == "prepared" else gid not in prepared
+            if was_taken:
+                decode = value_decoder(list[HeldEvent])
+                self._events.move_to_outbox(decode(self._store.memory[key]))
+            self._store.write(key, None)
+        await self._store.sync()
+
+    def _key(self, step: Step, gid: str) -> str:
+        return f"{self._prefix}{step}/{gid}"

@@ -16,8 +16,7 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
-from chaosctl.experiment.compose.secrets import hide_project_secrets
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, hide_project_secrets, read_project
 from chaosctl.experiment.compose.servers import access_to, data_folders
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner

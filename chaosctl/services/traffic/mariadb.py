@@ -19,8 +19,8 @@ from chaosctl.services.traffic import mariadb_wire as wire
 from chaosctl.services.traffic import sql
 from chaosctl.services.traffic.labels import AnswerKind, Meaning
 from chaosctl.services.traffic.mariadb_wire import Capability, Command, PrepareOk, Status, read_server_payload
+from chaosctl.services.traffic.sql import TransactionTracker
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
-from chaosctl.services.traffic.transactions import TransactionTracker
 
 
 class Request(NamedTuple):

@@ -22,8 +22,8 @@ from typing import NamedTuple
 
 from chaosctl.services.traffic import sql
 from chaosctl.services.traffic.labels import AnswerKind, Meaning, mask_name
+from chaosctl.services.traffic.sql import TransactionTracker
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
-from chaosctl.services.traffic.transactions import TransactionTracker
 
 MAX_NAME_BYTES = 63
 """The server ignores the rest of a name too."""

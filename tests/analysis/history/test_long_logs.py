@@ -10,8 +10,7 @@ import tracemalloc
 import msgspec
 import pytest
 
-from chaosctl.analysis.history.event_index import ROWS_PER_BLOCK
-from chaosctl.analysis.history.events import node_events, was_emitted
+from chaosctl.analysis.history.events import ROWS_PER_BLOCK, node_events, was_emitted
 from chaosctl.analysis.history.files.folder import MESSAGES_FILE
 from chaosctl.analysis.history.files.log_files import is_torn
 from chaosctl.analysis.history.files.recorder import Recorder

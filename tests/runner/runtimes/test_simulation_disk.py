@@ -12,8 +12,7 @@ from random import Random
 
 import pytest
 
-from chaosctl.runner.runtimes.memory_disk import MemoryDisk
-from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+from chaosctl.runner.runtimes.simulated_node import MemoryDisk, SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation
 from tests.runner.runtimes.simulated import ANY_SEED, MS, Output, launch, program_of, simulate
 

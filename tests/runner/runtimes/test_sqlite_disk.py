@@ -9,7 +9,7 @@ import sqlite3
 import pytest
 
 from chaosctl.node.host import MAX_LOST_SYNCS
-from chaosctl.runner.runtimes.sqlite_disk import SqliteDisk
+from chaosctl.runner.runtimes.node_process import SqliteDisk
 
 pytestmark = pytest.mark.trio
 

@@ -10,7 +10,15 @@ field for the object of an operation. Instead, the object is part of the operati
     NAMED_MUTEXES    acquire "a", acquire "b"                   "a" and "b"
     TRANSACTIONS     txn [["w", "x", 5], ["r", "y", 3]]         "x, y", because one transaction uses both
 
-`layout_of` decides which layout a history has, and `objects_of` groups its calls accordingly.
+`_layout_of` decides which layout a history has, and `objects_of` groups its calls accordingly.
+
+If the user names no model, chaosctl infers it from the operations. Their names are not always enough, so the form of
+the values counts too:
+
+    add 1, read [1]    a set
+    add 1, read 1      a counter
+
+Each object can have its own initial value, so each gets a model of its own.
 """
 
 from collections import defaultdict
@@ -20,10 +28,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
+from chaosctl.analysis.checks.linearizability.models import MODELS, Model, MultiRegister, Mutex, OwnerAwareMutex
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.registers import is_key_value_pair
 
@@ -37,7 +45,7 @@ Objects = dict[ObjectKey, list[Call]]
 # Which layout a history has.
 
 
-class Layout(Enum):
+class _Layout(Enum):
     """How the value of an operation names its object. The table above has an example of each."""
 
     BARE = auto()
@@ -47,19 +55,19 @@ class Layout(Enum):
     TRANSACTIONS = auto()
 
 
-def layout_of(calls: Iterable[Call], model: Model) -> Layout:
+def _layout_of(calls: Iterable[Call], model: Model) -> _Layout:
     """Return the layout of a history. The user can state it with `model.keyed`. If that is None, we guess."""
     if isinstance(model, MultiRegister):
-        return Layout.TRANSACTIONS
+        return _Layout.TRANSACTIONS
     if isinstance(model, Mutex):
-        return Layout.NAMED_MUTEXES if values_name_mutexes(calls, model) else Layout.ONE_MUTEX
+        return _Layout.NAMED_MUTEXES if values_name_mutexes(calls, model) else _Layout.ONE_MUTEX
     is_keyed = arguments_look_keyed(calls) if model.keyed is None else model.keyed
-    return Layout.KEYED if is_keyed else Layout.BARE
+    return _Layout.KEYED if is_keyed else _Layout.BARE
 
 
 def has_keys(calls: Iterable[Call], model: Model) -> bool:
     """Return whether the value of every operation is `[key, value]`."""
-    return layout_of(calls, model) is Layout.KEYED
+    return _layout_of(calls, model) is _Layout.KEYED
 
 
 def arguments_look_keyed(calls: Iterable[Call]) -> bool:
@@ -98,16 +106,16 @@ def values_name_mutexes(calls: Iterable[Call], model: Mutex) -> bool:
 
 def objects_of(calls: list[Call], model: Model) -> Objects:
     """Group calls by their object. The calls keep their order, and their values keep the key."""
-    match layout_of(calls, model):
-        case Layout.BARE:
+    match _layout_of(calls, model):
+        case _Layout.BARE:
             return {f"the {type(model).__name__.lower()}": calls}
-        case Layout.KEYED:
+        case _Layout.KEYED:
             keys = [hashable(call.invoked.value[0]) for call in calls]
-        case Layout.ONE_MUTEX:
+        case _Layout.ONE_MUTEX:
             keys = [None] * len(calls)
-        case Layout.NAMED_MUTEXES:
+        case _Layout.NAMED_MUTEXES:
             keys = [hashable(call.invoked.value) for call in calls]
-        case Layout.TRANSACTIONS:
+        case _Layout.TRANSACTIONS:
             keys = _register_group_names(calls)
 
     objects: Objects = {}
@@ -127,6 +135,43 @@ def split_by_key(recording: Recording, model: Model) -> dict[ObjectKey, Recordin
     return recordings
 
 
+# Which model describes a history.
+
+
+def infer_model(calls: Sequence[Call]) -> Model | None:
+    """Return the first of MODELS that knows all operations and accepts their values, or None if no model does."""
+    operation_names = {call.invoked.f for call in calls}
+    for model_type in MODELS.values():
+        model = model_type()
+        if operation_names <= model.operations and fits_model(model, calls):
+            return model
+    return None
+
+
+def fits_model(model: Model, calls: Sequence[Call]) -> bool:
+    """Return whether all arguments and results have a form that the model accepts."""
+    layout = _layout_of(calls, model)
+    return all(_call_fits(model, call, layout) for call in calls)
+
+
+# The state in which each object starts.
+
+
+def initial_models(objects: Objects, model: Model, info: RunInfo) -> dict[ObjectKey, Model]:
+    """Return a model for each object. It starts with the initial value that `info` declares, if there is one."""
+    if not info.initial_by_key and info.initial is None:
+        return dict.fromkeys(objects, model)
+    if isinstance(model, MultiRegister):
+        # The state of this model holds many registers. One state with all of them suits every object.
+        return dict.fromkeys(objects, model.starting_with(_initial_registers(objects, info)))
+
+    models = {}
+    for key in objects:
+        initial = info.initial_value(key)
+        models[key] = model if initial is None else model.starting_with(initial)
+    return models
+
+
 def _without_key(row: Operation) -> Operation:
     """Return a row with its bare value. A completion that does not repeat `[key, value]` gets the value None."""
     return replace(row, value=row.value[1] if is_key_value_pair(row.value) else None)
@@ -135,9 +180,28 @@ def _without_key(row: Operation) -> Operation:
 # Transactions: registers that are used together form one object.
 
 
-def registers_of(transaction: Call) -> list[Any]:
+def _registers_of(transaction: Call) -> list[Any]:
     """Return the keys that a transaction uses. Its argument is a list of ["r" or "w", key, value]."""
     return [part[1] for part in transaction.invoked.value or ()]
+
+
+def _call_fits(model: Model, call: Call, layout: _Layout) -> bool:
+    """Return whether the model accepts the value of a call: the result of a read, or the argument of a write."""
+    f = call.invoked.f
+    # `objects_of` groups transactions by the registers in their arguments. It does so even for those that failed.
+    if layout is _Layout.TRANSACTIONS and not model.accepts("txn", call.invoked.value):
+        return False
+
+    if f not in model.result_operations:
+        value = call.invoked.value
+    elif call.outcome == "ok":
+        value = call.result
+    else:
+        return True  # There is no result that could have the wrong form.
+
+    if layout is _Layout.KEYED:
+        return is_key_value_pair(value) and model.accepts(f, value[1])
+    return model.accepts(f, value)
 
 
 def _register_group_names(transactions: Sequence[Call]) -> list[str]:
@@ -154,7 +218,7 @@ def _register_group_names(transactions: Sequence[Call]) -> list[str]:
             register = parent[register]
         return register
 
-    register_lists = [list(map(hashable, registers_of(transaction))) for transaction in transactions]
+    register_lists = [list(map(hashable, _registers_of(transaction))) for transaction in transactions]
     for registers in register_lists:
         for register in registers:
             parent.setdefault(register, register)  # A new register starts as a group of its own.
@@ -165,3 +229,13 @@ def _register_group_names(transactions: Sequence[Call]) -> list[str]:
         members_by_root[find_root(register)].append(str(register))
     name_by_root = {root: ", ".join(sorted(members)) for root, members in members_by_root.items()}
     return [name_by_root[find_root(registers[0])] if registers else "nothing" for registers in register_lists]
+
+
+def _initial_registers(objects: Objects, info: RunInfo) -> dict[Hashable, object]:
+    """Return the initial value of every register that a transaction uses."""
+    initial: dict[Hashable, object] = {}
+    for transactions in objects.values():
+        for transaction in transactions:
+            for key in _registers_of(transaction):
+                initial[hashable(key)] = info.initial_value(key)
+    return initial

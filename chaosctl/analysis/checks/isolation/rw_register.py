@@ -17,8 +17,13 @@ An indeterminate transaction counts as committed if a read shows a value of it. 
 report later replaces {T7}, {a} and {b} with short names for the transactions.
 """
 
+from __future__ import annotations
+
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from operator import itemgetter
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.anomalies import Anomaly
@@ -36,8 +41,8 @@ from chaosctl.analysis.checks.isolation.saturation import (
     saturate,
 )
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
-from chaosctl.analysis.checks.isolation.version_order import ABSENT, Access, Register, VersionSpan
 from chaosctl.analysis.checks.values import StrictValue, hashable
+from chaosctl.analysis.history.records import END_OF_TIME
 
 ORDER_CLAUSES = {
     Order.NONE: " after it had read the same",
@@ -54,6 +59,10 @@ None cannot stand for it, because None means the initial version. No write has t
 """
 
 
+ABSENT = object()
+"""Marks that a transaction did not read, or did not write, a key."""
+
+
 class RwRegister:
     """The `Inference` for registers. Raises InvalidHistory if a written value is not unique."""
 
@@ -64,7 +73,7 @@ class RwRegister:
         self.anomalies: list[Anomaly] = []
         self.has_dropped_edges = False
         self.read_count = 0
-        self._registers: dict[Key, Register] = defaultdict(Register)
+        self._registers: dict[Key, _Register] = defaultdict(_Register)
         self._updaters: Updaters = defaultdict(list)
         self._reasons_of_derived_edges: dict[Edge, Reason] = {}
 
@@ -125,7 +134,7 @@ class RwRegister:
 
         if txn.outcome != "fail":
             for key in first_reads | last_writes:
-                access = Access(txn.number, first_reads.get(key, ABSENT), last_writes.get(key, ABSENT))
+                access = _Access(txn.number, first_reads.get(key, ABSENT), last_writes.get(key, ABSENT))
                 self._record_access(key, access)
 
     def _record_write(self, number: TxnNumber, key: Key, version: Version) -> None:
@@ -149,7 +158,7 @@ class RwRegister:
         self._registers[key].readers[version].append(number)
         self.read_count += 1
 
-    def _record_access(self, key: Key, access: Access) -> None:
+    def _record_access(self, key: Key, access: _Access) -> None:
         """Record how a transaction used a key. If it read one version and wrote another, they have this order."""
         register = self._registers[key]
         register.accesses.append(access)
@@ -173,7 +182,7 @@ class RwRegister:
         outcome = self.txns[number].outcome
         return outcome == "ok" or (outcome == "info" and number in self._observed_txns)
 
-    def _check_reads(self, key: Key, register: Register) -> None:
+    def _check_reads(self, key: Key, register: _Register) -> None:
         """Check for reads of unknown, future, aborted (G1a) and intermediate (G1b) values."""
         for version, readers in register.readers.items():
             if version is None:
@@ -206,7 +215,7 @@ class RwRegister:
 
     # From the version order to edges.
 
-    def _order_versions(self, register: Register, level: Level) -> None:
+    def _order_versions(self, register: _Register, level: Level) -> None:
         """Extend a register's version order by the order in time that the level respects."""
         if level.order >= Order.PROCESS:
             # A level that allows G-single allows stale reads. A later read may then return an older version, so only
@@ -218,15 +227,15 @@ class RwRegister:
                 register.order_by_time(spans)
         register.break_cycles()
 
-    def _version_spans(self, register: Register, *, writes_only: bool) -> Iterator[VersionSpan]:
+    def _version_spans(self, register: _Register, *, writes_only: bool) -> Iterator[_VersionSpan]:
         """Yield the first and the last version of this register that each committed transaction accessed."""
         for number, read, written in register.accesses:
             first = written if writes_only or read is ABSENT else read
             last = read if written is ABSENT else written
             if first is not ABSENT and self._is_committed(number):
-                yield VersionSpan(self.txns[number], first, last)
+                yield _VersionSpan(self.txns[number], first, last)
 
-    def _link_key(self, register: Register) -> None:
+    def _link_key(self, register: _Register) -> None:
         """Add the wr, rw and ww edges of one key."""
         link = self.graph.link
         committed_writers = {
@@ -251,7 +260,7 @@ class RwRegister:
                 for reader in register.readers.get(earlier, ()):
                     link(reader, overwriter, rw)
 
-    def _link_initial_readers(self, register: Register, committed: Writers) -> None:
+    def _link_initial_readers(self, register: _Register, committed: Writers) -> None:
         """Add rw edges from the readers of the initial version to each writer that may have replaced it.
 
         These readers missed every write. But a writer that read a committed version first needs no edge of its own:
@@ -282,7 +291,7 @@ class RwRegister:
             if order <= level.order:
                 self._reasons_of_derived_edges |= saturate(self.graph, keys, order, is_serial=is_serial)
 
-    def _final_writers(self, register: Register) -> Writers:
+    def _final_writers(self, register: _Register) -> Writers:
         """Return the writers of the versions that are committed and not intermediate."""
         return {
             version: number
@@ -292,12 +301,12 @@ class RwRegister:
 
     # Explanations. Edges store no reason, so it is looked up for the few that a report shows.
 
-    def _explain_read(self, edge: Edge, key: Key, register: Register) -> Iterator[str]:
+    def _explain_read(self, edge: Edge, key: Key, register: _Register) -> Iterator[str]:
         for version in register.written_by(edge.before):
             if edge.after in register.readers.get(version, ()):
                 yield f"{{b}} read key {quote(key)} as {quote(version)}, which {{a}} wrote"
 
-    def _explain_overwrite(self, edge: Edge, key: Key, register: Register) -> Iterator[str]:
+    def _explain_overwrite(self, edge: Edge, key: Key, register: _Register) -> Iterator[str]:
         for version in register.written_by(edge.after):
             write = f"{{b}} wrote {quote(version)}"
             if edge.kind is EdgeKind.RW and edge.before in register.readers.get(None, ()):
@@ -322,3 +331,122 @@ class RwRegister:
                 assert reason.reader is not None, "this rule names its reader"
                 reading = f"operation {self.txns[reason.reader].begin_row}"
                 return f"{{a}} wrote {earlier} to key {key} before {reading} read {later}, which {{b}} wrote"
+
+
+class _Access(NamedTuple):
+    """A transaction's first read and last write of one key. Either may be ABSENT."""
+
+    txn: TxnNumber
+    read: Version
+    written: Version
+
+
+class _VersionSpan(NamedTuple):
+    """The first and the last version of one key that a committed transaction accessed."""
+
+    txn: Txn
+    first: Version
+    last: Version
+
+
+@dataclass(slots=True)
+class _Register:
+    """The versions of one key, with the numbers of their writers and readers.
+
+    A register is a key that holds one value. Each value is written only once, so we call it a *version*. None stands
+    for the initial version. `RwRegister` fills a `_Register` for each key, and turns its version order into edges
+    between transactions.
+
+    A read of a register does not show the earlier versions, so the order is only partial. There are three ways to learn
+    that 1 precedes 2. Each entry records the order in time that it relies on, because not every isolation level
+    promises to respect that order. A *session* is the sequence of transactions of one client process.
+
+        Order.NONE        a transaction read 1 and then wrote 2
+        Order.PROCESS     a session saw 1, and 2 in its next transaction
+        Order.REALTIME    a transaction that saw 1 ended before one began that saw 2
+    """
+
+    writers: dict[Version, TxnNumber] = field(default_factory=dict)
+    intermediate: set[Version] = field(default_factory=set)
+    """Versions that their own transaction overwrote."""
+    readers: dict[Version, list[TxnNumber]] = field(default_factory=lambda: defaultdict(list))
+    """The transactions that read each version."""
+    accesses: list[_Access] = field(default_factory=list)
+    """One per transaction that used the key and did not fail, in order of invocation."""
+    predecessors: dict[Version, dict[Version, Order]] = field(default_factory=lambda: defaultdict(dict))
+    """The known predecessors of each version, with the order from which each was inferred."""
+
+    def written_by(self, number: TxnNumber) -> list[Version]:
+        """Return the versions that a transaction wrote."""
+        return [version for version, writer in self.writers.items() if writer == number]
+
+    def read_before(self, version: Version) -> list[Version]:
+        """Return the versions that precede this one because its writer read them."""
+        return [earlier for earlier, order in self.predecessors.get(version, {}).items() if order is Order.NONE]
+
+    def observed_writers(self) -> list[TxnNumber]:
+        """Return the writers of the versions that were read."""
+        return [self.writers[version] for version in self.readers if version in self.writers]
+
+    def order_by_session(self, spans: list[_VersionSpan]) -> None:
+        """Order the versions that one process accessed in consecutive transactions."""
+        last_by_process: dict[int, Version] = {}
+        for txn, first, last in spans:
+            self._add_order(last_by_process.get(txn.process), first, Order.PROCESS)
+            # A transaction without an answer may commit at any later time, even after the next one of its process.
+            if txn.end_row < END_OF_TIME:
+                last_by_process[txn.process] = last
+
+    def order_by_time(self, spans: list[_VersionSpan]) -> None:
+        """Order the versions by real time: what a transaction saw last precedes what any later one sees first.
+
+        Only direct predecessors are recorded. If transactions write 1, 2 and 3 one after the other, we record that 1
+        precedes 2 and that 2 precedes 3. That 1 precedes 3 follows, and all such pairs would take O(n²) entries.
+        """
+        starts = [(span.txn.begin_row, False, span) for span in spans]
+        ends = [(span.txn.end_row, True, span) for span in spans if span.txn.end_row < END_OF_TIME]
+
+        latest: dict[Version, int] = {}  # Versions without a known successor, and the row at which each was last seen.
+        for row, is_end, span in sorted(starts + ends, key=itemgetter(0)):
+            if is_end:
+                # This version succeeds those whose transactions had ended before this one began.
+                latest = {version: end for version, end in latest.items() if end >= span.txn.begin_row}
+                latest[span.last] = row
+            else:
+                for earlier in latest:
+                    self._add_order(earlier, span.first, Order.REALTIME)
+
+    def break_cycles(self) -> None:
+        """Remove entries until no version precedes itself.
+
+        In a faulty history, one session may see 1 and then 2, and another 2 and then 1. We keep one of the two entries.
+        The session that contradicts it then lies on a cycle of transactions, which the check reports.
+        """
+        finished: set[Version] = set()
+        for root in list(self.predecessors):
+            if root not in finished:
+                self._break_cycles_from(root, finished)
+
+    def _break_cycles_from(self, root: Version, finished: set[Version]) -> None:
+        """Search depth first, and delete each edge that leads back into the current path."""
+        predecessors = self.predecessors
+        path = [(root, iter(list(predecessors[root])))]
+        on_path = {root}
+        while path:
+            version, untried = path[-1]
+            for predecessor in untried:
+                if predecessor in on_path:
+                    del predecessors[version][predecessor]
+                elif predecessor not in finished and predecessor in predecessors:
+                    path.append((predecessor, iter(list(predecessors[predecessor]))))
+                    on_path.add(predecessor)
+                    break
+            else:  # All predecessors are done: backtrack.
+                path.pop()
+                on_path.discard(version)
+                finished.add(version)
+
+    def _add_order(self, earlier: Version, later: Version, order: Order) -> None:
+        """Record that one version precedes another. The initial version is always first and needs no record."""
+        if earlier is not None and later is not None and earlier != later:
+            self.predecessors[later].setdefault(earlier, order)

@@ -12,8 +12,14 @@ budget runs out and no other key has a violation, the result is unknown.
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from chaosctl.analysis.checks.consistency.model_choice import infer_model, initial_models
-from chaosctl.analysis.checks.consistency.objects import ObjectKey, Objects, has_keys, objects_of
+from chaosctl.analysis.checks.consistency.objects import (
+    ObjectKey,
+    Objects,
+    has_keys,
+    infer_model,
+    initial_models,
+    objects_of,
+)
 from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.diagnosis import explain_violation
 from chaosctl.analysis.checks.linearizability.models import Model, Mutex, Observation

@@ -10,9 +10,15 @@ one would time out, through no fault of the server. So when a new connection get
 its idle connections, and keeps none to that origin until the answer has come.
 """
 
+from __future__ import annotations
+
+import math
+import select
 import socket
 import ssl
+import struct
 import threading
+import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -25,8 +31,7 @@ from urllib.parse import urlsplit
 from urllib.request import Request
 from urllib.response import addinfourl
 
-from chaosctl.services.adapter.http.connection import Connection
-from chaosctl.services.adapter.http.messages import Response, encode_request
+from chaosctl.services.adapter.http.messages import Response, ResponseReader, encode_request
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.servers.system import Indeterminate, Refused
 
@@ -34,6 +39,10 @@ MAX_FIRST_ANSWER_MS = 50
 """If a new connection gets no answer in this time, we suspect that the server waits for one of our idle ones."""
 
 TRANSPORT_ERRORS = (OSError, ValueError)
+
+
+MAX_READ_BYTES = 64 * 1024
+MICROSECONDS_PER_SECOND = 1_000_000
 
 
 class HttpClient:
@@ -50,7 +59,7 @@ class HttpClient:
         self._ca_file = ca_file
         self._hostname = hostname
         self._lock = threading.Lock()
-        self._idle: dict[str, list[Connection]] = defaultdict(list)
+        self._idle: dict[str, list[_Connection]] = defaultdict(list)
         # By origin: how many new connections are still waiting for their first answer after MAX_FIRST_ANSWER_MS.
         self._unserved_connections: Counter[str] = Counter()
         self._cookies = CookieJar()
@@ -83,7 +92,7 @@ class HttpClient:
         self._store_cookies(url, response.cookies)
         return response
 
-    def with_timeout(self, timeout_s: float) -> "HttpClient":
+    def with_timeout(self, timeout_s: float) -> HttpClient:
         """Return a client with another timeout, which shares the cookies of this one."""
         self.close()  # A single-threaded server must be free for it.
         other = HttpClient(timeout_s, self._ca_file, self._hostname)
@@ -123,7 +132,7 @@ class HttpClient:
 
     # Connections
 
-    def _round_trip(self, origin: str, connection: Connection, request: bytes) -> Response:
+    def _round_trip(self, origin: str, connection: _Connection, request: bytes) -> Response:
         """Send a request and return its response. Close the idle connections if they may be holding up the server."""
         # Only reusable connections are kept, so one that is not reusable has just been opened.
         is_new = not connection.is_reusable
@@ -133,7 +142,7 @@ class HttpClient:
                 return connection.receive()
         return connection.receive()
 
-    def _take_idle(self, origin: str) -> Connection | None:
+    def _take_idle(self, origin: str) -> _Connection | None:
         """Return the most recently used connection that is still open, if any."""
         while True:
             with self._lock:
@@ -144,7 +153,7 @@ class HttpClient:
                 return connection
             connection.close()  # The server has closed it, or has sent what nobody asked for.
 
-    def _release(self, origin: str, connection: Connection) -> None:
+    def _release(self, origin: str, connection: _Connection) -> None:
         """Keep a connection for the next request, unless it ends or another one waits for the server."""
         with self._lock:
             if connection.is_reusable and not self._unserved_connections[origin]:
@@ -152,7 +161,7 @@ class HttpClient:
                 return
         connection.close()
 
-    def _connect(self, origin: str) -> Connection:
+    def _connect(self, origin: str) -> _Connection:
         """Open a connection. Raises Refused."""
         parts = urlsplit(origin)
         try:
@@ -164,7 +173,7 @@ class HttpClient:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 if tls:
                     sock = tls.wrap_socket(sock, server_hostname=self._hostname or host)
-            return Connection(sock, self._timeout_s)
+            return _Connection(sock, self._timeout_s)
         except TRANSPORT_ERRORS as error:
             hint = " (see `ca_file` and `tls_name`)" if isinstance(error, ssl.SSLCertVerificationError) else ""
             raise Refused(f"no connection to {parts.netloc}: {error}{hint}") from error
@@ -184,3 +193,72 @@ class HttpClient:
         finally:
             with self._lock:
                 self._unserved_connections[origin] -= 1
+
+
+class _Connection:
+    """Sends a request on a connected socket, and reads its response. After any error, it must be closed.
+
+    `HttpClient` opens these connections and reuses them. A fault may pause the server or cut it off at any moment, and
+    the time limits keep that from blocking a thread for ever.
+    """
+
+    def __init__(self, sock: socket.socket, timeout_s: float) -> None:
+        self.is_reusable = False
+        """Whether it has carried a whole response, after which the server accepts another request."""
+        self._socket = sock
+        self._timeout_s = timeout_s
+        self._poll = select.poll()
+        self._poll.register(sock, select.POLLIN)
+        _set_timeout(sock, timeout_s)
+
+    def send(self, request: bytes) -> None:
+        """Send a request. Raises OSError."""
+        self.is_reusable = False
+        try:
+            self._socket.sendall(request)
+        except BlockingIOError as error:
+            raise TimeoutError("timed out") from error
+
+    def receive(self) -> Response:
+        """Return the response. Raises OSError, or ValueError if it is malformed, incomplete or too large.
+
+        The socket limits only a single read, so a response that arrives byte by byte could go on for ever. Therefore no
+        read starts after the deadline. The last read may take a whole timeout itself, so this takes at most two.
+        """
+        deadline = time.monotonic() + self._timeout_s
+        reader = ResponseReader()
+        try:
+            while reader.response is None:
+                if time.monotonic() > deadline:
+                    raise TimeoutError("timed out")
+                reader.feed(self._socket.recv(MAX_READ_BYTES))
+        except BlockingIOError as error:
+            raise TimeoutError("timed out") from error
+        finally:
+            reader.close()
+        self.is_reusable = reader.keeps_alive
+        return reader.response
+
+    def is_readable(self, within_ms: int = 0) -> bool:
+        """Return whether the server has sent something or has closed the connection."""
+        return bool(self._poll.poll(within_ms))
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+def _set_timeout(sock: socket.socket, timeout_s: float) -> None:
+    """Limit each read and write. One that takes longer raises TimeoutError with TLS, and BlockingIOError without.
+
+    Python's own `settimeout` calls poll(2) before every read and write. That is slow with many threads, because each
+    system call hands the interpreter to another thread. So a plain socket gets the kernel's timeout, which needs no
+    further call. A TLS socket cannot use that: the ssl module would try again after each timeout, for ever.
+    """
+    if isinstance(sock, ssl.SSLSocket):
+        sock.settimeout(timeout_s)
+        return
+    seconds, microseconds = divmod(math.ceil(timeout_s * MICROSECONDS_PER_SECOND), MICROSECONDS_PER_SECOND)
+    timeval = struct.pack("ll", seconds, microseconds)
+    sock.settimeout(None)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, timeval)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, timeval)

@@ -1,6 +1,6 @@
 """Encodes HTTP/1.1 requests and decodes responses (RFC 9112), without I/O. httptools does the parsing.
 
-`connection.py` sends the bytes of `encode_request`, and feeds what comes back to a `ResponseReader`. A response
+`client.py` sends the bytes of `encode_request`, and feeds what comes back to a `ResponseReader`. A response
 that is malformed, cut short or too large raises ValueError, so that it never counts as the service's answer.
 """
 

@@ -23,7 +23,6 @@ from chaosctl.services.adapter.http.json_paths import parse_body, value_at
 from chaosctl.services.adapter.http.messages import Response
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.session import HttpSession
-from chaosctl.services.adapter.node_placeholders import fill_command, node_values
 from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System
 
 Operation = dict[str, Any]
@@ -47,7 +46,7 @@ class HttpService(System):
 
     def __init__(self, node: ServerNode, options: HttpOptions, timeout: float) -> None:
         super().__init__(node, options, timeout)
-        self._node_values = node_values(node, options.member) | options.addresses
+        self._node_values = _node_values(node, options.member) | options.addresses
         self.environment = {name: fill_text(text, self._node_values) for name, text in options.environment.items()}
         self.working_folder = options.folder and fill_text(options.folder, self._node_values)
         self._session = HttpSession(options, self._node_values, timeout)
@@ -61,7 +60,7 @@ class HttpService(System):
 
     def start(self) -> list[list[str]]:
         """Return the command of the service; none if it already runs."""
-        command = fill_command(self.options.start, self._node_values, self.node, self.options.member)
+        command = _fill_command(self.options.start, self._node_values, self.node, self.options.member)
         return [command] if command else []
 
     def connect(self) -> HttpSession:
@@ -181,3 +180,54 @@ class HttpService(System):
     def _raise_if_logged_out(self, exchange: Exchange) -> None:
         if self.options.login and exchange.status == HTTPStatus.UNAUTHORIZED and not exchange.has_missing_status:
             raise Refused(exchange.summary)  # The token has expired. The next operation logs in again.
+
+
+def _node_values(node: ServerNode, member_template: str) -> dict[str, object]:
+    """Return the values of the placeholders by which `start` and requests refer to nodes, except `{peer}`.
+
+    On n1 of three nodes, for a service that uses the port 7000:
+
+        {name}, {number}, {data}   n1, 1, and its data folder
+        {listen:7000}              the address at which n1 listens; {port:7000} is only its port number
+        {self:7000}                the address through which others reach n1
+        {members:7000}             those addresses of n1, n2 and n3, with commas; {peers:7000} leaves out n1
+        {peer:7000}                repeats its argument of `start` for n2 and for n3
+
+    The `member` template says how the last three write a node, such as "{name}=http://{address}".
+
+    A node has two addresses because faults need a place to act: a proxy may sit between `{self}` and `{listen}`.
+    """
+    values = {"data": node.folder, "name": node.name, "number": node.number_of(node.name)}
+    for port in node.listening:
+        members = {name: _format_member(member_template, node, name, port) for name in node.names}
+        values |= {
+            f"listen:{port}": node.listen(port),
+            f"port:{port}": node.listen_address(port).port,
+            f"self:{port}": node.address(port),
+            f"members:{port}": ",".join(members.values()),
+            f"peers:{port}": ",".join(members[peer] for peer in node.peers),
+        }
+    return values
+
+
+def _fill_command(templates: list[str], values: PlaceholderValues, node: ServerNode, member_template: str) -> list[str]:
+    """Return the arguments of a command, with values in place of the placeholders.
+
+    A template usually gives one argument, even if it has spaces. A template with `{peer}` is split into words and
+    repeated for each other node. On n1, "--join {peer:7000}" gives "--join", n2's address, "--join", n3's address.
+    """
+    arguments = []
+    for template in templates:
+        if not any(match["word"] == "peer" for match in placeholders(template)):
+            arguments.append(fill_text(template, values))
+            continue
+        for peer in node.peers:
+            peer_values = {f"peer:{port}": _format_member(member_template, node, peer, port) for port in node.listening}
+            arguments += [fill_text(word, {**values, **peer_values}) for word in template.split()]
+    return arguments
+
+
+def _format_member(template: str, node: ServerNode, member: str, port: int) -> str:
+    """Return how the `member` template writes the node `member`, such as "n2=http://127.0.0.1:41002"."""
+    values = {"name": member, "number": node.number_of(member), "address": node.address(port, member)}
+    return fill_text(template, values)

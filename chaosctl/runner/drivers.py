@@ -1,22 +1,11 @@
-"""Runs the faults of a `stepwise` experiment one at a time, while the workload goes on.
+"""What decides when each fault comes: the clock (`Timed`), or the recovery from the last fault (`Steps`).
 
-The system must recover from each fault before the next one starts. Otherwise a later restart could hide an outage. Each
-step has four parts:
-
-1. **Race.** Clients send conflicting operations at the same moment, and then the run waits for the time of the fault.
-2. **Hold.** Clients keep back the operations in `Workload.held_back`, such as dequeue and release. So a queue has a
-   backlog and a lock has an owner when the fault comes.
-3. **Fault.** The fault begins and ends.
-4. **Recovery.** Wait until the nodes answer, read the data back, end the hold, and wait until everything works.
-
-The workload keeps its rate until all nodes serve, so a slow recovery counts against availability.
-
-A fault's `at` does not count the time of earlier recoveries. If the first recovery takes 3 s, a second fault with `at =
-"5s"` begins at 8 s. A file that lists no faults gets the *default plan*, chaosctl's own sequence of faults.
+The third driver, for a search, is `Trials` in `trials/`.
 """
 
 from collections.abc import Sequence
 from itertools import cycle
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -55,8 +44,40 @@ It keeps its last faults, which crash all nodes. An application skips none, beca
 """
 
 
+class Driver(Protocol):
+    """Takes a run through its faults. It adds them to the `Schedule`, which begins and ends each one."""
+
+    async def run(self) -> None:
+        """Return when the time for faults is over. Called at time 0, when the workload has begun."""
+
+
+class Timed(NamedTuple):
+    """Only waits, because the schedule has all faults from the start: each comes at its time or its trigger."""
+
+    clock: RunClock
+    end_ns: int
+
+    async def run(self) -> None:
+        await self.clock.sleep_until(self.end_ns)
+
+
 class Steps(msgspec.Struct):
-    """The driver of a stepwise run."""
+    """Runs the faults of a `stepwise` experiment one at a time, while the workload goes on.
+
+    The system must recover from each fault before the next one starts. Otherwise a later restart could hide an outage.
+    Each step has four parts:
+
+    1. **Race.** Clients send conflicting operations at the same moment. Then the run waits for the time of the fault.
+    2. **Hold.** Clients keep back the operations in `Workload.held_back`, such as dequeue and release. So a queue has a
+       backlog and a lock has an owner when the fault comes.
+    3. **Fault.** The fault begins and ends.
+    4. **Recovery.** Wait until the nodes answer, read the data back, end the hold, and wait until everything works.
+
+    The workload keeps its rate until all nodes serve, so a slow recovery counts against availability.
+
+    A fault's `at` does not count the time of earlier recoveries. If the first recovery takes 3 s, a second fault with
+    `at = "5s"` begins at 8 s. A file that lists no faults gets the *default plan*, chaosctl's own sequence of faults.
+    """
 
     experiment: Experiment
     workload: Workload
