@@ -19,16 +19,20 @@ import json
 from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
+from typing import Literal
 from urllib.parse import quote
 
 import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill, fill_text, stands_alone
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.adapter.http.expectation import Expectation
 from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path, value_at
 from chaosctl.services.servers.system import READ_ONLY_OPERATIONS, VALUE_FIELDS, Indeterminate, Refused
 from chaosctl.support.text import as_sentence
+
+Shape = Literal["a number", "a list", "a table of numbers"]
+"""The kinds of value that operations return, in the words of the error message."""
+
 
 BAD_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 406, 410, 411, 415, 422})
 """Statuses that a correct request does not get: the file is wrong, or the service is."""
@@ -50,6 +54,40 @@ REDIRECT_STATUSES = (HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIREC
 
 TRY_AGAIN_STATUSES = frozenset({*REDIRECT_STATUSES, HTTPStatus.TOO_MANY_REQUESTS})
 """Statuses that tell the client to ask elsewhere or later."""
+
+
+class Expectation(msgspec.Struct, frozen=True):
+    """What the preflight expects an operation to return.
+
+    For example, it writes 5 and then reads with `Expectation("a number", written=[5], after="write")`. The runner sends
+    this along with the operation. Only the adapter sees the whole body, so only it can suggest a better JSON path.
+    """
+
+    shape: Shape
+    written: list[object] = []
+    """The values that the preflight has written so far. If there are any, the operation must return one of them."""
+    after: str = ""
+    """The name of an earlier operation whose value must be there by now, if any."""
+
+    @property
+    def may_be_missing(self) -> bool:
+        """Whether the service may answer that it has no value, because no earlier operation must have stored one."""
+        return not self.after
+
+    def __str__(self) -> str:
+        return f"the written value {self.written[-1]}" if self.written else self.shape
+
+    def fits(self, value: object) -> bool:
+        """Return whether a value is as expected."""
+        if self.written:
+            return not isinstance(value, bool) and value in self.written  # In Python, True equals 1.
+        match self.shape:
+            case "a number":
+                return _is_number(value)
+            case "a list":
+                return isinstance(value, list)
+            case "a table of numbers":
+                return isinstance(value, dict) and all(map(_is_number, value.values()))
 
 
 class RequestTemplate(msgspec.Struct, frozen=True):
@@ -237,6 +275,10 @@ class RequestMismatch(Refused):
         elif self._status == HTTPStatus.NOT_FOUND and self._name in ("read", "dequeue"):
             error += " If nothing is there yet, set missing = 404."
         return f"{table}.operations.{self._name}: {error}"
+
+
+def _is_number(value: object) -> bool:
+    return type(value) in (int, float)  # `isinstance` would accept a bool.
 
 
 def _matches_success(actual: object, expected: object) -> bool:

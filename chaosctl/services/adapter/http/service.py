@@ -17,8 +17,7 @@ import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues, fill_text, placeholders
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch, RequestTemplate
-from chaosctl.services.adapter.http.expectation import Expectation
+from chaosctl.services.adapter.http.exchange import Exchange, Expectation, RequestMismatch, RequestTemplate
 from chaosctl.services.adapter.http.json_paths import parse_body, value_at
 from chaosctl.services.adapter.http.messages import Response
 from chaosctl.services.adapter.http.options import HttpOptions
