@@ -19,6 +19,7 @@ from chaosctl.experiment.model import Experiment, FaultTable
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.validation.fault_order import start_times
 from chaosctl.experiment.values import Range, duration_text, toml_assignments
+from chaosctl.support.text import can_encode
 
 MAX_REPETITIONS = 50_000
 """Later repetitions of a fault are not drawn. This is enough for an hour with ten faults a second."""
@@ -47,11 +48,7 @@ ASCII = Glyphs(active="#", maybe_active="~", waiting=".", instant="*", tick="+",
 
 def glyphs_for(encoding: str) -> Glyphs:
     """Return the Unicode glyphs if the encoding supports them, and otherwise ASCII."""
-    try:
-        "".join(vars(UNICODE).values()).encode(encoding)
-    except (UnicodeEncodeError, LookupError):
-        return ASCII
-    return UNICODE
+    return UNICODE if can_encode("".join(vars(UNICODE).values()), encoding) else ASCII
 
 
 def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = UNICODE) -> str:

@@ -8,6 +8,8 @@ These are two verdicts, and availability over time: the share of operations that
 
 from dataclasses import dataclass
 
+from chaosctl.support.text import can_encode
+
 
 @dataclass(frozen=True)
 class Symbols:
@@ -59,8 +61,4 @@ ASCII = Symbols(
 def symbols_for(encoding: str) -> Symbols:
     """Return UNICODE if the encoding supports it, otherwise ASCII."""
     all_characters = "".join(str(part) for part in vars(UNICODE).values())
-    try:
-        all_characters.encode(encoding)
-    except (UnicodeEncodeError, LookupError):
-        return ASCII
-    return UNICODE
+    return UNICODE if can_encode(all_characters, encoding) else ASCII

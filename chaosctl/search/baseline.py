@@ -26,7 +26,7 @@ from chaosctl.analysis.history.files.folder import write_text
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics import load as load_metric
-from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.model import SIDES, Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.values import toml_text
@@ -44,8 +44,6 @@ SEEDS = range(20)
 SCREENING_SEEDS = range(5)
 """The seeds that a comparison runs first. The others follow only if something looks worse."""
 
-SIDES = {"majority", "minority"}
-"""The sides of a partition. A baseline keeps a metric's value for each side, but not its values for each operation."""
 
 EPSILON = 1e-9
 """Keeps a rounding error from pushing a change beyond the tolerance."""
@@ -141,7 +139,8 @@ def _seed_verdict(result: SeedResult | JobFailure) -> SeedVerdict:
 def _is_tracked(name: str) -> bool:
     """Return whether baselines keep this value. A metric in which neither higher nor lower is better cannot regress."""
     metric, _phase, slices = MetricKey.parse(name)
-    return set(slices) <= SIDES and load_metric(metric).better != ""
+    # A baseline keeps a metric's value for each side of a partition, but not its values for each operation.
+    return set(slices).issubset(SIDES) and load_metric(metric).better != ""
 
 
 def _round_for_storage(value: float | None) -> float | None:

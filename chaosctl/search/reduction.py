@@ -10,11 +10,9 @@ from typing import Any, NamedTuple
 
 from chaosctl.experiment.model import Experiment, ScriptStep, Table
 from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import Range, duration_text, short_toml_text
 from chaosctl.faults.plan import fault_names
-
-KeyPath = tuple[str | int, ...]
-"""The way to a value in an experiment: ("faults", 0, "at") is the start of the first fault."""
 
 SCRIPT_PATH: KeyPath = ("workload", "script")
 

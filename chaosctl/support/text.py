@@ -46,6 +46,15 @@ def plural(count: float, noun: str) -> str:
     return noun if count == 1 else f"{noun}s"
 
 
+def can_encode(text: str, encoding: str) -> bool:
+    """Return whether a stream with this encoding can show the text. An unknown encoding cannot."""
+    try:
+        text.encode(encoding)
+    except (UnicodeEncodeError, LookupError):
+        return False
+    return True
+
+
 def align_table(rows: Sequence[Sequence[str]]) -> list[str]:
     """Return one line per row, with the first column aligned left and the others right."""
     label_width, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES
 from chaosctl.analysis.history.records import FaultPhase, FaultRow, Operation
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.text import shorten
@@ -274,11 +275,7 @@ class HistoryBuilder:
 
 # Transactions. As in Elle, each is a list of *micro-operations* such as ["r", key, value].
 
-READ_NAMES = frozenset({"r", "read"})
-MICRO_OPERATION_NAMES = READ_NAMES | {"w", "write", "append"}
-
-MICRO_OPERATION_LENGTH = 3
-"""Name, key and value."""
+MICRO_OPERATION_NAMES = READS | WRITES | {"append"}
 
 
 def _are_transactions(client_rows: list[RawRow]) -> bool:
@@ -288,8 +285,8 @@ def _are_transactions(client_rows: list[RawRow]) -> bool:
 
 def _as_full_transaction(row: RawRow) -> RawRow:
     """Complete Elle's short form, in which a transaction has no `f` and a read may be just ["r", key]."""
-    if any(len(part) < MICRO_OPERATION_LENGTH for part in row.value or ()):
-        parts = [part if len(part) == MICRO_OPERATION_LENGTH else [*part, None] for part in row.value]
+    if any(len(part) < MICRO_OP_LENGTH for part in row.value or ()):
+        parts = [part if len(part) == MICRO_OP_LENGTH else [*part, None] for part in row.value]
         return replace(row, f="txn", value=parts)
     return row if row.f == "txn" else replace(row, f="txn")
 
@@ -302,9 +299,9 @@ def _is_transaction(value: object) -> bool:
 def _is_micro_operation(part: object) -> bool:
     if not isinstance(part, list) or not part or not isinstance(part[0], str):
         return False
-    if len(part) == MICRO_OPERATION_LENGTH - 1:  # A read may omit its value.
-        return part[0] in READ_NAMES
-    return len(part) == MICRO_OPERATION_LENGTH and part[0] in MICRO_OPERATION_NAMES
+    if len(part) == MICRO_OP_LENGTH - 1:  # A read may omit its value.
+        return part[0] in READS
+    return len(part) == MICRO_OP_LENGTH and part[0] in MICRO_OPERATION_NAMES
 
 
 # Untrusted text in error messages.

@@ -32,6 +32,7 @@ from chaosctl.analysis.history.files.search_documents import (
     LabelPart,
     label_text,
 )
+from chaosctl.experiment.model import SIDES
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.formatting import (
     PHASE_LABELS,
@@ -86,9 +87,8 @@ MAX_NAMED_EXPERIMENTS = 3
 MIN_CHANGE_AS_FACTOR = 10
 """A rise by this multiple of the first column's value, which is 1000 %, or by more is shown as a factor."""
 
-# `--metric` shows the slices for these sides of a partition and these outcomes. Only `--json` has those by operation.
-SIDES = {"majority", "minority"}
-OUTCOMES = {"ok", "fail", "info"}
+SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
+"""`--metric` shows the slices by side of a partition and by outcome. Only `--json` has those by operation."""
 
 DETAILS_LEGEND = (
     "Changes are relative to the first column; [ ] is their 95 % confidence interval. Better and worse: significant at"
@@ -203,7 +203,7 @@ def select_metrics(document: CompareDocument, metrics: Collection[str]) -> Itera
     metric_slices = document["metrics"]
     if metrics:
         for metric_slice in metric_slices:
-            if metric_slice["metric"] in metrics and set(metric_slice["slice"]) <= SIDES | OUTCOMES:
+            if metric_slice["metric"] in metrics and set(metric_slice["slice"]) <= SHOWN_SLICES:
                 yield metric_slice
     else:
         for metric in dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]]):
@@ -225,7 +225,7 @@ def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterat
     phase = "faults" if has_faults and metric in METRICS_SHOWN_DURING_FAULTS else "all"
     for metric_slice in candidates:
         is_total = not metric_slice["slice"]
-        is_availability_of_side = metric == "availability" and set(metric_slice["slice"]) <= SIDES
+        is_availability_of_side = metric == "availability" and set(metric_slice["slice"]).issubset(SIDES)
         if metric_slice["phase"] == phase and (is_total or is_availability_of_side):
             yield metric_slice
 
