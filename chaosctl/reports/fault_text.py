@@ -48,11 +48,9 @@ def describe_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None =
     return clause if starts_with_node_name else clause[:1].upper() + clause[1:]
 
 
-def describe_with_times(
-    fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int, leader: str | None = None
-) -> str:
+def describe_with_times(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -> str:
     """Describe a fault as `describe_fault` does, and add when it was active."""
-    return describe_fault(fault.row, all_nodes, leader) + _time_phrase(fault, run_end_ns)
+    return describe_fault(fault.row, all_nodes) + _time_phrase(fault, run_end_ns)
 
 
 def list_active_faults(active: Sequence[FaultPeriod], all_nodes: Sequence[str], run_end_ns: int) -> str:

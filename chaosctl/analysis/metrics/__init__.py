@@ -74,11 +74,6 @@ def depends_on_time(name: str) -> bool:
     return name not in METRICS or getattr(load(name), "depends_on_time", True)
 
 
-def dimensions() -> dict[str, tuple[str, ...]]:
-    """Return for each built-in metric the keys, such as "phase", by which a threshold can select its values."""
-    return {name: load(name).dimensions for name in METRICS}
-
-
 @garbage_collector.paused()
 def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
     """Return every metric that the run has values of: the built-in ones, and those in the files `own`."""

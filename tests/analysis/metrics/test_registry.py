@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.metrics import METRICS, dimensions, load
+from chaosctl.analysis.metrics import METRICS, load
 from tests.analysis.metrics.leaders import Election, with_leaders
 
 
@@ -12,7 +12,7 @@ def test_every_metric_has_a_description_and_a_unit(name):
     assert metric.__doc__
     assert metric.unit
     assert metric.better in {"higher", "lower", ""}
-    assert set(dimensions()[name]) <= {"phase", "side", "f", "node"}
+    assert set(load(name).dimensions) <= {"phase", "side", "f", "node"}
 
 
 @pytest.mark.parametrize("name", METRICS)
