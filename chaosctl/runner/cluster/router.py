@@ -75,7 +75,7 @@ class Envelope(msgspec.Struct, gc=False):
     dest: str
     body: msgspec.Raw
     service_ns: int | None = None
-    """In the answer of an adapter, which stands in for a real service: how long it waited for that service."""
+    """In the answer of an adapter: how long it waited for its service."""
 
 
 class Header(msgspec.Struct, gc=False):

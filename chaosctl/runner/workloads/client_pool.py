@@ -124,7 +124,7 @@ class PendingOperation(msgspec.Struct, eq=False):
     lag_ns: int = 0
     """How long after the operation was due chaosctl got to it."""
     delivered_ns: int = 0
-    """When the request reached the adapter, the process that translates it for a real service."""
+    """When the request reached the adapter of a service."""
     overhead_ns: int = 0
     """Time that chaosctl itself added to the operation, which latency metrics leave out."""
     found_node_down: bool = False

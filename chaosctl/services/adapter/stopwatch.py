@@ -1,6 +1,6 @@
 """Measures how long an operation waits for the service, so that latency can leave out chaosctl's own work.
 
-An adapter, the process that sends a node's operations to a real service, reports this time with each answer:
+An adapter reports this time with each answer:
 
     build the request | connect | send and wait | decode the answer
                       |<------ measured ------->|
