@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from write_findings import ROOT, write
+from write_findings import ROOT, repeat_all, write
 
 from chaosctl.analysis.history.files.folder import safe_name
 
@@ -98,20 +98,12 @@ def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[st
     return summary["verdict"], [*details, summary["why"]]
 
 
+def _missing_software(_name: str, finding: Finding) -> str:
+    return "" if shutil.which(finding.installer) else f"needs {finding.installer}"
+
+
 def main(word: str = "") -> None:
-    """Repeat the findings whose names contain `word`. Exits with 1 if one ran and ended unexpectedly."""
-    missed = []
-    for name, finding in findings().items():
-        if word not in name:
-            continue
-        if not shutil.which(finding.installer):
-            print(f"{name} ... skipped: needs {finding.installer}", file=sys.stderr)
-        elif row := repeat(name, finding):
-            write(row, TABLE, HEADER)
-        else:
-            missed.append(name)
-    if missed:
-        sys.exit(f"not repeated: {', '.join(missed)}")
+    repeat_all(findings(), word, _missing_software, repeat, lambda row: write(row, TABLE, HEADER))
 
 
 if __name__ == "__main__":

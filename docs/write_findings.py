@@ -10,8 +10,9 @@ import json
 import re
 import subprocess
 import sys
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -31,6 +32,8 @@ ROOT = Path(__file__).parents[1]
 PAGE = ROOT / "docs" / "results.md"
 TABLE = re.compile(r"(?<=<!-- findings -->\n)(?:\|.*\n)*(?=<!-- end -->)")
 HEADER = ["experiment", "version", "setting", "fault", "what clients saw", "control", "source"]
+
+FindingT = TypeVar("FindingT")
 
 
 def findings() -> dict[str, Experiment]:
@@ -109,31 +112,41 @@ def _line(cells: list[str]) -> str:
     return f"| {' | '.join(cell.replace('|', chr(92) + '|') for cell in cells)} |"
 
 
-def _missing_software(*names: str) -> str:
-    """Return what this machine lacks to run these experiments, or ""."""
+def _missing_software(name: str, experiment: Experiment) -> str:
+    """Return what this machine lacks to run a finding and its control, or ""."""
     try:
-        for name in names:
-            load_plan(library.find_experiment(name), seed=0, overrides=(), simulate=False).subject.check_machine()
+        for each in (name, experiment.expect.control):
+            load_plan(library.find_experiment(each), seed=0, overrides=(), simulate=False).subject.check_machine()
     except (MissingRequirement, BadInput) as error:  # The files are valid, but an option may need a newer server.
         return str(error)
     return ""
 
 
-def main(word: str = "") -> None:
+def repeat_all(
+    all_findings: Mapping[str, FindingT],
+    word: str,
+    missing_software: Callable[[str, FindingT], str],
+    row_of: Callable[[str, FindingT], list[str] | None],
+    write_row: Callable[[list[str]], None],
+) -> None:
     """Repeat the findings whose names contain `word`. Exits with 1 if one ran and ended unexpectedly."""
     missed = []
-    for name, experiment in findings().items():
+    for name, finding in all_findings.items():
         if word not in name:
             continue
-        if missing := _missing_software(name, experiment.expect.control):
+        if missing := missing_software(name, finding):
             print(f"{name} ... skipped: {missing}", file=sys.stderr)
-        elif row := repeat(name, experiment):
-            write(row)
+        elif row := row_of(name, finding):
+            write_row(row)
             print(_line(row), flush=True)
         else:
             missed.append(name)
     if missed:
         sys.exit(f"not repeated: {', '.join(missed)}")
+
+
+def main(word: str = "") -> None:
+    repeat_all(findings(), word, _missing_software, repeat, write)
 
 
 if __name__ == "__main__":
