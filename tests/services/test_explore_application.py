@@ -146,7 +146,7 @@ def test_a_worker_that_only_a_restart_repairs_fails():
 
 @pytest.mark.conformance
 def test_a_missing_effect_without_evidence_is_unknown():
-    result = explore(write_shop("drops"), "--limit=4", "--set=recovery_timeout=5s", "--set=expect.pending={}")
+    result = explore(write_shop("drops"), "--limit=6", "--set=recovery_timeout=5s", "--set=expect.pending={}")
     assert result["verdict"] == "unknown"
     assert "cannot see what is pending" in result["why"]
 

@@ -279,9 +279,10 @@ def _unreachable_writes(target: Target, samples: list[Sample], sites: Iterable[S
     groups = {site.group for site in sites}
     unreachable = []
     for sample in samples:
-        commits = [
-            each for each in messages_with_own_id(_messages_of(target, sample)) if each.commits and not each.is_answer
-        ]
+        # If a late write never has the same label, the request does not even seem to have work in the background.
+        unstable = [message for message in sample.messages if client.kind_of(message) not in target.commits]
+        messages = messages_with_own_id([*_messages_of(target, sample), *unstable])
+        commits = [message for message in messages if message.commits and not message.is_answer]
         kinds = (client.kind_of(message) for message in commits)
         unreachable.append(
             {kind[:2]: kind for kind in kinds if kind._replace(label=asked_label(kind.label)) not in groups}
