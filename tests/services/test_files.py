@@ -135,12 +135,13 @@ def test_the_workload_of_a_program_decides_its_checks_unless_the_file_does(expec
 @pytest.mark.parametrize(
     ("top_level", "kinds"),
     [
-        ("", "reset delay partition pause keep lose-unsynced"),
-        ("system.nodes = 2", "reset delay partition pause keep lose-unsynced"),
-        ("system.nodes = 25", "reset delay partition pause keep lose-unsynced"),
+        ("", "reset delay partition half-open pause keep lose-unsynced"),
+        ("system.nodes = 2", "reset delay partition half-open pause keep lose-unsynced"),
+        ("system.nodes = 25", "reset delay partition half-open pause keep lose-unsynced"),
+        ('network.loss = "1%"', "reset delay partition pause keep lose-unsynced"),
         ("system.nodes = 1", "pause keep lose-unsynced"),
-        ('expect.promise = "no-fsync"', "reset delay partition pause keep"),
-        ('expect.promise = ["eventual", "no-durability"]', "reset delay partition pause"),
+        ('expect.promise = "no-fsync"', "reset delay partition half-open pause keep"),
+        ('expect.promise = ["eventual", "no-durability"]', "reset delay partition half-open pause"),
         ('duration = "3s"', "keep lose-unsynced"),
     ],
 )

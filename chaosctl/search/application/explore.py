@@ -73,10 +73,7 @@ def explore_application(
         tried=tried,
         findings=result.findings,
         accepted=list(result.describe_accepted()),
-        remarks=[
-            *dict.fromkeys(f"The work was only late: {suspect.symptom.title}" for suspect in result.late_work),
-            *_remarks_of(search),
-        ],
+        remarks=list(_remarks(search, result.late_work)),
         gaps=gaps,
         not_tested=[
             *search.notes,
@@ -200,12 +197,13 @@ def _finding(cause: Cause, suspects: list[Suspect], verdict: Literal["fail", "un
     )
 
 
-def _remarks_of(search: FaultSearch) -> Iterator[str]:
+def _remarks(search: FaultSearch, late_work: list[Suspect]) -> Iterator[str]:
+    yield from dict.fromkeys(f"The work was only late: {suspect.symptom.title}" for suspect in late_work)
     requests: defaultdict[str, list[str]] = defaultdict(list)
     for candidate, trial in search.trials.items():
         if trial.remark and not trial.symptom and candidate.request not in requests[trial.remark]:
             requests[trial.remark].append(candidate.request)
-    return (f"{', '.join(names)}: {remark}." for remark, names in requests.items())
+    yield from (f"{', '.join(names)}: {remark}." for remark, names in requests.items())
 
 
 def _unexplained_checks(run: RunResult, suspects: list[Suspect]) -> list[CheckResult]:
