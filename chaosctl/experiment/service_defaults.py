@@ -25,12 +25,14 @@ from chaosctl.experiment.model import (
     CLIENT_TIMEOUT_S,
     SINGLE_SERVICE_NAME,
     NetworkTable,
+    SystemTable,
     replica_names,
 )
 from chaosctl.experiment.promises import promised_checks
 from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES, packet_keys, service_tables
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.tables import TableBuilder
 from chaosctl.experiment.toml.type_hints import is_share
 from chaosctl.experiment.validation.tables import MAX_NODES
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share
@@ -81,7 +83,7 @@ def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Dia
     if "eventual" in _promises(data):
         data.setdefault("settle", EVENTUAL_SETTLE_TIME)
     if uses_default_plan:
-        _add_default_plan(data, diagnostics)
+        _add_default_plan(data, catalogue, diagnostics)
     data.setdefault("duration", DEFAULT_DURATION)
 
 
@@ -227,13 +229,12 @@ def default_plan_for(
     )
 
 
-def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
+def _add_default_plan(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     """Add the default faults of a service, with the times and the rate that they need."""
     system = data["system"]
     timeout_s = _seconds_or_none(data["workload"].get("timeout")) or CLIENT_TIMEOUT_S
-    network = NetworkTable()
-    with suppress(ValueError):
-        network = NetworkTable.model_validate(data["network"])
+    builder = TableBuilder(catalogue, Diagnostics(diagnostics.file), {}, SystemTable)  # Its errors are reported later.
+    network = builder.build(NetworkTable, data["network"] if isinstance(data["network"], dict) else {})
     plan = default_plan_for(system, network, timeout_s, _promises(data), _seconds_or_none(data.get("duration")))
     _add_faults_and_times(data, plan, diagnostics)
     if not _node_names(system):
