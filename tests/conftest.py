@@ -209,14 +209,13 @@ def on_processes(tmp_path: Path) -> Callable[..., Run]:
 
 
 @pytest.fixture(autouse=True)
-def _short_garbage_collections(request):
-    """Hide pytest's many objects from the collector: a pass over them would stall a run in real time."""
-    if not request.node.get_closest_marker("processes"):
-        yield
-        return
+def _short_garbage_collections():
+    """Hide pytest's many objects from the collector.
+
+    A pass over them would stall a run in real time, and take longer than most simulations, which each end with one.
+    """
+    gc.collect()  # Frozen garbage would stay for ever.
     gc.freeze()
-    yield
-    gc.unfreeze()
 
 
 @pytest.fixture(autouse=True, scope="session")
