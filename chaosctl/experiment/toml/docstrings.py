@@ -6,6 +6,7 @@ Python discards the string below an attribute, so we parse the source of the cla
 import ast
 import inspect
 import textwrap
+from functools import cache
 from itertools import pairwise
 
 import msgspec
@@ -33,6 +34,7 @@ def _inherited_docstrings(model: type, root: type) -> dict[str, str]:
     return docstrings
 
 
+@cache  # To find a class, `inspect` parses its whole module. Many tables have the same ancestors.
 def _attribute_docstrings(model: type) -> dict[str, str]:
     """Return the string below each annotated attribute in the body of one class."""
     source = textwrap.dedent(inspect.getsource(model))
