@@ -1,6 +1,6 @@
 """Main program of the supervisor process: a fork server for nodes. `supervisor.py` describes the protocol.
 
-The process has one thread and imports all modules of a node in advance, so starting a node takes only milliseconds. A
+The process has one thread and imports all modules of a pattern once, so starting a node takes only milliseconds. A
 forked child returns from `SupervisorLoop.serve` and runs the node from `main`, so it exits like any Python program.
 
 A process that has exited keeps its ID until its parent *reaps* it with `waitpid`. The supervisor first only reports the
@@ -44,7 +44,8 @@ PR_SET_CHILD_SUBREAPER = 36
 
 READ_BYTES = 1 << 16
 
-PRELOADED_MODULES = ("trio", "chaosctl.runner.runtimes.node_process", "chaosctl.patterns")
+PRELOADED_MODULES = ("trio", "chaosctl.runner.runtimes.node_process")
+"""What every node of a pattern needs. A run of other programs saves the time to import them."""
 
 KILL_POLL_S = 0.001
 KILL_TIMEOUT_S = 5.0
@@ -66,8 +67,6 @@ def main() -> None:
     runner_socket = socket.socket(fileno=int(descriptor))
     try:
         with converting_errors():
-            for name in PRELOADED_MODULES:
-                importlib.import_module(name)
             node_main = SupervisorLoop(runner_socket, int(runner_pid)).serve()
     except ChaosctlError as error:
         with contextlib.suppress(OSError):  # The runner may have exited.
@@ -108,8 +107,6 @@ class SupervisorLoop:
 
     def serve(self) -> NodeMain | None:
         """Run the loop. Returns None in the supervisor, and the node's main function in a forked child."""
-        gc.collect()
-        gc.freeze()  # A collection in a child would otherwise copy every page of what we imported.
         poll = select.poll()
         poll.register(self._socket, select.POLLIN)
         poll.register(self._wakeup_read, select.POLLIN)
@@ -247,10 +244,13 @@ def _run_node(start: Start) -> None:
 
 def _preload_pattern(settings: Settings) -> None:
     """Import the pattern and build its handler table, so that forked children find both cached."""
+    for name in PRELOADED_MODULES:
+        importlib.import_module(name)
     dispatch = importlib.import_module("chaosctl.node.dispatch")
     with contextlib.suppress(BadInput):  # The node reports this error on its own stderr.
         roles = load_pattern(settings.pattern).role_classes(settings.broken)
         dispatch.handler_table(tuple(roles.values()))
+    gc.freeze()  # A collection in a child would otherwise copy every page of what we imported.
 
 
 # Waiting for processes, and killing them.
