@@ -3,10 +3,10 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 SEEDS := 10000
-# Test workers. Many tests wait for processes, so more workers than cores pay off.
-AT_ONCE := 3
+# Test workers. Many tests wait for processes, so more workers than cores pay off. tests/conftest.py sets the order.
+AT_ONCE := 5
 # The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
-PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --timeout 300
+PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --no-loadscope-reorder --timeout 300
 # Simulations use every core, so the tests in real time run after them, with a worker for each lane (tests/conftest.py).
 CONFORMANCE := CHAOSCTL_CONFORMANCE=1 $(BIN)/pytest --dist loadgroup --timeout 900
 REAL_TIME_AT_ONCE := 6

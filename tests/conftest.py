@@ -58,15 +58,36 @@ verdict = "pass"
 
 
 GROUPS = {"cli": "commands", "search": "commands", "backends": "servers", "services": "servers"}
-"""The xdist group for the process tests of each folder."""
+"""The xdist group for the process tests of each folder, under `make conformance`."""
 
-LANES = {"processes": 3, "servers": 3} if IS_FULL else {}
-"""How many tests of a group run at once, if more than one. `make conformance` runs no simulations beside them."""
+LANES = {"processes": 3, "servers": 3}
+"""How many tests of such a group run at once, if more than one."""
 
 
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in a hook of its own.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Limit how many tests run processes at once, so that they do not disturb each other's timing.
+    """Divide the tests into groups, each of which xdist gives to one worker."""
+    if IS_FULL:
+        _group_in_lanes(items)
+    else:
+        _group_by_file(items)
+
+
+def _group_by_file(items: list[pytest.Item]) -> None:
+    """Let one worker run a file, so that its fixtures are made once.
+
+    Tests with processes mostly wait, so they start first, and the others use the cores meanwhile. The quick tests come
+    last, so that all workers end together.
+    """
+    for item in items:
+        if not item.get_closest_marker("xdist_group"):
+            kind = "processes" if item.get_closest_marker("processes") else "others"
+            item.add_marker(pytest.mark.xdist_group(f"{item.path.relative_to(HERE)}-{kind}"))
+    items.sort(key=lambda item: [not item.get_closest_marker(name) for name in ("processes", "thorough")])
+
+
+def _group_in_lanes(items: list[pytest.Item]) -> None:
+    """Spread the long tests of a file over several workers, but limit how many disturb each other's timing.
 
     CLI tests ignore timing and server tests mostly wait, so each kind has its own group.
     """

@@ -36,8 +36,6 @@ PACKAGES = (
 MAX_BODY_LINES = 50
 MAX_BROAD_EXCEPTS = 6
 
-pytestmark = pytest.mark.xdist_group("source")  # So that one worker parses it, once.
-
 
 @cache
 def parse_modules() -> dict[Path, ast.Module]:

@@ -11,8 +11,6 @@ from chaosctl.runner.catalogue import catalogue
 
 MIN_DESCRIPTION_CHARS = 20
 
-pytestmark = pytest.mark.xdist_group("built-in")  # So that one worker loads them, once.
-
 
 @pytest.fixture(scope="module")
 def experiments():
