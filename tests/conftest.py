@@ -2,10 +2,12 @@
 
 import gc
 import os
+import re
 import signal
 from collections.abc import Callable, Iterable
 from contextlib import chdir
 from dataclasses import dataclass, replace
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -257,6 +259,16 @@ def _paths_in_checkout() -> set[Path]:
         folders[:] = [name for name in folders if not name.startswith(".") and name != "__pycache__"]
         paths.update(Path(parent, name) for name in folders + files)
     return paths
+
+
+_folder_numbers = count()
+
+
+@pytest.fixture
+def tmp_path(request, tmp_path_factory) -> Path:
+    """Like pytest's own, which lists the folders of all earlier tests to find a free number."""
+    name = re.sub(r"\W", "_", request.node.name)[:26]
+    return tmp_path_factory.mktemp(f"{name}-{next(_folder_numbers)}", numbered=False)
 
 
 @pytest.fixture(autouse=True)
