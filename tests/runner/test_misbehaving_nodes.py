@@ -271,11 +271,6 @@ def test_children_of_a_node_are_killed(run_nodes, monkeypatch):
     assert wait_for_leftovers("left-by-a-node", timeout_s=0) == []
 
 
-def test_a_program_that_does_not_exist_is_named(run_nodes):
-    with pytest.raises(RunError, match="no such program: no-such-program"):
-        run_nodes("correct", command=["no-such-program", "--fast"])
-
-
 def test_answers_with_a_wrong_in_reply_to_make_the_verdict_unknown(run_nodes):
     run = run_nodes("wrong-reply")
     count = sum(problems["never-asked"] for problems in problem_counts(run).values())

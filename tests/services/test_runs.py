@@ -156,7 +156,8 @@ write = {{ put = "/kv/{{key}}", body = "{{value}}" }}
         ('system.service.start=["python3", "kvd.py", "--wrong"]', "the following arguments are required"),
     ],
 )
-def test_a_wrong_path_or_program_is_a_run_error(run_example, override, message):
+def test_a_wrong_path_or_program_is_a_run_error(run_example, monkeypatch, override, message):
+    monkeypatch.setattr("chaosctl.runner.preflight.READ_RETRY_S", 0)
     with pytest.raises(RunError, match=message):
         run_example("kvd/majority.toml", override)
 
