@@ -36,7 +36,8 @@ def docker(*arguments) -> str:
 
 def things_of_chaosctl() -> set[str]:
     """Return the containers, networks, volumes, images and folders that any process of chaosctl has."""
-    things = {str(folder) for folder in Path(tempfile.gettempdir()).glob("chaosctl-????????")}
+    owner = "chaosctl-" + "[0-9a-f]" * 8  # Other tests make temporary folders with the same prefix meanwhile.
+    things = {str(folder) for folder in Path(tempfile.gettempdir()).glob(owner)}
     for listing in (["ps", "--all"], ["network", "ls"], ["volume", "ls"], ["images"]):
         things.update(docker(*listing, "--quiet", "--filter", "label=chaosctl.owner").split())
     return things
