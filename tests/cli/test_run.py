@@ -128,8 +128,6 @@ def test_json_agrees_across_commands(program):
     assert run_document["verdict"]["verdict"] == "fail"
     assert report_document == run_document
     assert (json.loads(check_result.stdout), check_result.returncode) == (run_document, 1)
-    assert json.loads(program.run("validate", "--json", file).stdout)["valid"] is True
-    assert "echo" in [row["name"] for row in json.loads(program.run("list", "--json").stdout)["workloads"]]
 
 
 @pytest.mark.thorough
