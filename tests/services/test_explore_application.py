@@ -89,7 +89,7 @@ def test_a_rare_compensation_is_explored_and_an_outcome_that_never_occurs_is_nam
     assert run_chaosctl("run", finding["file"]).returncode == ExitCode.PASSED
 
 
-@pytest.mark.conformance
+@pytest.mark.thorough
 def test_a_search_that_was_cut_short_does_not_pass():
     result = explore(write_shop("none"), "--limit=1")
     assert (result["verdict"], result["findings"]) == ("unknown", [])
