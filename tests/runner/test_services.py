@@ -34,7 +34,9 @@ def make_experiment(service, fault="", timeout="30s"):
 
 
 def test_a_proxy_for_lin_kv_is_linearizable(on_processes):
-    assert on_processes(make_experiment("lin-kv")).verdict == "pass"
+    """A pass needs a cas that succeeds. On a busy machine most meet a newer value, so the run sends about 40."""
+    run = on_processes(make_experiment("lin-kv"), overrides=["duration=2s"])
+    assert run.verdict == "pass", run.why
 
 
 def test_a_proxy_for_seq_kv_has_stale_reads(on_processes):

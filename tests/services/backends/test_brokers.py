@@ -32,7 +32,7 @@ def test_a_persistent_broker_delivers_despite_faults(name, on_processes):
 
 def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processes):
     need("redis")
-    run = on_processes("outbox/redis-snapshots")
+    run = on_processes("outbox/redis-snapshots", overrides=["grace=5s"])  # A busy machine restarts Redis late.
     assert run.as_expected, run.why
     assert run.violated <= {"acknowledged-messages"}
     assert fails_given_time("acknowledged-messages", run.finished.recording)
