@@ -129,15 +129,20 @@ def test_tables_match_their_commands(table):
     """`make conformance` compares the values too, which takes minutes."""
     if IS_FULL:
         assert list(table.written) == table.today(), HOW_TO_UPDATE
-    compare = get_command(app).get_command(None, "compare")
-    with compare.make_context("compare", write_tables.arguments(table.command)[1:]) as run:
-        columns = list_variants(run.params["experiments"], [], run.params["vary"] or [])
-        printed_metrics = set(run.params["metrics"])
+    options = _options_of_compare(write_tables.arguments(table.command)[1:])
+    columns = list_variants(options["experiments"], [], options["vary"] or [])
+    printed_metrics = set(options["metrics"])
     assert {place.split("/")[0] for _, place in table.rows} <= printed_metrics, "the command does not print this row"
     header, _, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.written)
     assert header == ["", *(label_text(column.label, ", ") for column in columns)], HOW_TO_UPDATE
     assert [row[0] for row in rows] == [label for label, _ in table.rows], HOW_TO_UPDATE
     assert [row[0] for row in rows if set(row[1:]) == {"-"}] == [], "no column has a value in this row"
+
+
+def _options_of_compare(arguments):
+    """Parse the arguments of `chaosctl compare`, without running it."""
+    with get_command(app).get_command(None, "compare").make_context("compare", arguments) as context:
+        return context.params
 
 
 # Commands and files that the pages show.
@@ -185,6 +190,8 @@ def test_commands_exit_as_documented(page, checkout):
             continue
         assert program == "chaosctl", f"{command.text}: run it here, or give the reason in NOT_RUN"
         arguments = words if IS_FULL else fast_version(words)
+        if not IS_FULL and page.name == "results.md" and arguments[0] == "compare":  # Together 40 simulations.
+            arguments = ["validate", *_options_of_compare(arguments[1:])["experiments"]]
         result = CliRunner().invoke(app, arguments)
         only_validates = arguments[0] == "validate" or "--print" in arguments
         expected = 0 if only_validates else command.exit_code
