@@ -23,6 +23,9 @@ SAMPLE = [
 """CI runs these on processes: a crash, a partition and two expected failures."""
 
 
+FULL_SLOWDOWN = 4
+"""Runs side by side disturb each other. If chaosctl chose, it would repeat most of them ever more slowly, for hours."""
+
 HEAVY = {"leader-workers/bottleneck", "eventual/counter-partition"}
 """These take many seconds each, and lighter experiments cover their patterns in CI."""
 
@@ -59,5 +62,5 @@ def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
     if "processes" not in runtimes_of(name):
         pytest.skip("the experiment runs only in simulation")
     need(*(kind for kind in ("postgresql", "mariadb", "redis") if f'"{kind}"' in text_of(name)))
-    run = on_processes(name)
+    run = on_processes(name, slowdown=FULL_SLOWDOWN if IS_FULL else None)
     assert run.as_expected, run.why
