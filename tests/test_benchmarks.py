@@ -33,7 +33,9 @@ def bench(monkeypatch):
 
 @pytest.mark.thorough
 @pytest.mark.processes
-@pytest.mark.parametrize("script", SCRIPTS)
+@pytest.mark.parametrize(
+    "script", [pytest.param(name, marks=[pytest.mark.conformance] if name == "application" else []) for name in SCRIPTS]
+)
 def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
     """A process has only one fork server, so a script must not start it for the tests that follow."""
     before = PAGE.read_text("utf-8")

@@ -254,11 +254,13 @@ def test_commands_in_descriptions_are_valid():
         assert [word for word in words if word.endswith(".toml") and not (ROOT / word).is_file()] == [], text
 
 
+@pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
     program = ROOT / "examples" / "split-brain" / "demo.py"
-    result = subprocess.run([sys.executable, program], check=True, capture_output=True, text=True)
+    options = [] if IS_FULL else ["--simulate"]  # Beside other tests, real processes would run in slow motion.
+    result = subprocess.run([sys.executable, program, *options], check=True, capture_output=True, text=True)
     assert "acknowledged writes were lost" in result.stdout
     assert "acknowledged nothing and refused" in result.stdout
     assert "None of these was lost" in result.stdout

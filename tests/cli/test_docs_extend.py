@@ -107,7 +107,7 @@ def test_real_processes_run_inside_an_event_loop(repository):
     write_with_sibling(repository, FIXED_IDS)
 
     async def run():
-        return chaosctl.run(repository / "ids.toml", results="results")
+        return chaosctl.run(repository / "ids.toml", overrides={"duration": "200ms", "faults": []}, results="results")
 
     assert asyncio.run(run()).verdict != "fail"  # It may be unknown on a busy machine.
 

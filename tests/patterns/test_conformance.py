@@ -1,6 +1,6 @@
 """Every experiment ends as its file expects, in both runtimes.
 
-CI simulates one experiment per pattern and a third of the others, and runs a sample on processes. `make conformance`
+CI simulates one experiment per pattern and an eighth of the others, and runs a sample on processes. `make conformance`
 simulates the rest, and runs all of them on processes. In `make test`, the golden transcripts cover each pattern.
 """
 
@@ -23,8 +23,8 @@ SAMPLE = [
 """CI runs these on processes: a crash, a partition and two expected failures."""
 
 
-FULL_SLOWDOWN = 4
-"""Runs side by side disturb each other. If chaosctl chose, it would repeat most of them ever more slowly, for hours."""
+SLOWDOWN = 4
+"""Tests side by side disturb each other. If chaosctl chose, it would repeat most runs ever more slowly."""
 
 HEAVY = {"leader-workers/bottleneck", "eventual/counter-partition"}
 """These take many seconds each, and lighter experiments cover their patterns in CI."""
@@ -37,7 +37,7 @@ def runtimes_of(name: str) -> list[str]:
 
 
 def _marks(number: int, name: str) -> list[pytest.MarkDecorator]:
-    is_sampled = name in BUILT_IN - HEAVY and (number % 3 == 0 or library.is_starting_point(name))
+    is_sampled = name in BUILT_IN - HEAVY and (number % 8 == 0 or library.is_starting_point(name))
     return [pytest.mark.thorough if is_sampled else pytest.mark.conformance]
 
 
@@ -62,5 +62,5 @@ def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
     if "processes" not in runtimes_of(name):
         pytest.skip("the experiment runs only in simulation")
     need(*(kind for kind in ("postgresql", "mariadb", "redis") if f'"{kind}"' in text_of(name)))
-    run = on_processes(name, slowdown=FULL_SLOWDOWN if IS_FULL else None)
+    run = on_processes(name, slowdown=SLOWDOWN)
     assert run.as_expected, run.why

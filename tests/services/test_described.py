@@ -65,7 +65,7 @@ def run_file(tmp_path, monkeypatch):
     assert wait_for_leftovers(mark) == []
 
 
-EXPERIMENTS_IN_CI = ("etcd/partition", "redis-sentinel/power-cut")
+EXPERIMENTS_IN_CI = ("etcd/partition",)
 SYSTEM_EXPERIMENTS = [name for name in library.experiment_names() if name.partition("/")[0] in catalogue().systems]
 
 

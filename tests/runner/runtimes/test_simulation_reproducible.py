@@ -79,7 +79,7 @@ def digests_in_subprocess(names: list[str], seed: int, hash_seed: str, python: s
     return result.stdout.split()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_signals_do_not_affect_the_recording(monkeypatch: pytest.MonkeyPatch) -> None:
     without_signals = digest("multi-paxos/crash", SEED)
     monkeypatch.setattr(guard, "CHECK_INTERVAL_S", 0.001)  # The watchdog then signals hundreds of times.

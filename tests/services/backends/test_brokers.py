@@ -54,6 +54,7 @@ def test_half_messages_are_as_durable_as_redis_is_configured(name, on_processes)
     assert run.as_expected, run.why
 
 
+@pytest.mark.conformance
 def test_a_dead_letter_does_not_count_as_lost(on_processes):
     need("redis")
     overrides = [
