@@ -228,7 +228,9 @@ class Outcome:
         if expect.pending or not self.target.is_async:
             return ""
 
-        polled = {word for kind in sampler.client.background_kinds for word in re.findall(r"\w+", kind.label)}
+        databases = sampler.application.queries.services_that_answer("tables")  # A queue may have a table's name.
+        polls = [kind.label for kind in sampler.client.background_kinds if kind.dest in databases]
+        polled = {word for label in polls for word in re.findall(r"\w+", label)}
         for difference in self.differences()[1]:
             if difference.measure.kind in ("amount", "values") and difference.measure.subject in polled:
                 return f"a program polls {difference.measure.subject}"
