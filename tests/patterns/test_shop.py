@@ -37,3 +37,9 @@ def test_frequent_refresh_reduces_stale_reads(simulate):
     rare = simulate("orders/no-fault", overrides=['system.options.refresh="200ms"'])
     often = simulate("orders/no-fault", overrides=['system.options.refresh="10ms"'])
     assert rare.metric("stale-reads") > 2 * often.metric("stale-reads") > 0
+
+
+def test_the_stocks_together_own_all_units_even_if_they_do_not_divide(simulate):
+    run = simulate("orders/no-fault", overrides=["system.options.units=61", "duration=100ms"])
+    shares = [event["left"] for event in run.events("stocked") if event["item"] == 0]
+    assert sorted(shares) == [30, 31]
