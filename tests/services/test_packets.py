@@ -177,9 +177,10 @@ def test_nothing_is_left_when_an_ordinary_user_kills_chaosctl(mark, tmp_path):
     chaosctl = subprocess.Popen(command, stdout=subprocess.DEVNULL)  # unshare becomes chaosctl.
     wait_until(lambda: sum("kvd.py --listen" in line for line in marked_processes(mark)) >= node_count)
     assert any("linux.switch" in line for line in marked_processes(mark))
-    assert len([*tmp_path.rglob("nodes/*/data")]) == node_count
+    data_folders = list(tmp_path.glob("*/*Z-*/nodes/*/data"))
+    assert len(data_folders) == node_count
 
     os.kill(chaosctl.pid, signal.SIGKILL)
     chaosctl.wait()
 
-    wait_until(lambda: not list(tmp_path.rglob("nodes/*/data")))  # A real service may have written hundreds of MB.
+    wait_until(lambda: not any(map(Path.exists, data_folders)))  # A real service may have written hundreds of MB.
