@@ -28,9 +28,9 @@ def option_docstrings(options: type[msgspec.Struct]) -> dict[str, str]:
 def _inherited_docstrings(model: type, root: type) -> dict[str, str]:
     """Return the docstrings of a class and its ancestors below `root`. Those of a subclass win."""
     docstrings: dict[str, str] = {}
-    for ancestor in reversed(model.__mro__):
-        if issubclass(ancestor, root) and ancestor is not root:
-            docstrings |= _attribute_docstrings(ancestor)
+    ancestors: list[type] = [each for each in reversed(model.__mro__) if issubclass(each, root) and each is not root]
+    for ancestor in ancestors:
+        docstrings |= _attribute_docstrings(ancestor)
     return docstrings
 
 
