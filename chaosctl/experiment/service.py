@@ -7,7 +7,7 @@ duplicate or reorder single packets, so a single service whose file asks for the
 application must ask for it, because only streams have labels.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Literal
 
 import msgspec
@@ -105,13 +105,22 @@ def service_tables(system: TomlTable) -> dict[str, TomlTable]:
 
 
 def transport_of(experiment: Experiment) -> Transport:
-    """Return the transport that the file names, or else the one that its system and faults need."""
-    services = experiment.system.services.values()
-    if not services:
+    """Return how the nodes of an experiment communicate."""
+    system = experiment.system
+    if not system.services:
         return "message"
-    needs_packets = len(services) == 1 and not experiment.system.compose and any(packet_settings(experiment))
+    named = [service.network for service in system.services.values()]
+    return select_transport(named, packet_settings(experiment), is_compose=bool(system.compose))
+
+
+def select_transport(named: Sequence[Transport | None], settings: Iterable[KeyPath], *, is_compose: bool) -> Transport:
+    """Return the transport that a service names, or else the one that the `packet_settings` need.
+
+    `named` has the key `network` of each service.
+    """
+    needs_packets = len(named) == 1 and not is_compose and any(settings)
     default: Transport = "packets" if needs_packets else "streams"
-    return next((service.network for service in services if service.network), default)
+    return next(filter(None, named), default)
 
 
 def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:

@@ -29,7 +29,14 @@ from chaosctl.experiment.model import (
     replica_names,
 )
 from chaosctl.experiment.promises import promised_checks
-from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES, packet_keys, service_tables
+from chaosctl.experiment.service import (
+    DEFAULT_CHECKS,
+    INTERFACES,
+    Transport,
+    packet_keys,
+    select_transport,
+    service_tables,
+)
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.tables import TableBuilder
@@ -217,16 +224,13 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
 
 
 def default_plan_for(
-    system: TomlTable, network: NetworkTable, timeout_s: float, promises: Collection[str], duration_s: float | None
+    system: TomlTable, transport: Transport, timeout_s: float, promises: Collection[str], duration_s: float | None
 ) -> DefaultPlan:
     """Return the default faults for a `[system]` table: on the links of an application, or else within a cluster."""
-    is_on_packets = any(table.get("network") == "packets" for table in service_tables(system).values())
+    is_on_packets = transport == "packets"
     if _has_named_programs(system):
         return application.application_plan(system, timeout_s, promises, duration_s, is_on_packets=is_on_packets)
-    nodes = _node_names(system) or ["n1"]
-    return default_plan(
-        nodes, timeout_s, promises, duration_s, is_on_packets=is_on_packets or any(packet_keys(network))
-    )
+    return default_plan(_node_names(system) or ["n1"], timeout_s, promises, duration_s, is_on_packets=is_on_packets)
 
 
 def _add_default_plan(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
@@ -235,7 +239,9 @@ def _add_default_plan(data: TomlTable, catalogue: Catalogue, diagnostics: Diagno
     timeout_s = _seconds_or_none(data["workload"].get("timeout")) or CLIENT_TIMEOUT_S
     builder = TableBuilder(catalogue, Diagnostics(diagnostics.file), {}, SystemTable)  # Its errors are reported later.
     network = builder.build(NetworkTable, data["network"] if isinstance(data["network"], dict) else {})
-    plan = default_plan_for(system, network, timeout_s, _promises(data), _seconds_or_none(data.get("duration")))
+    named = [service.get("network") for service in service_tables(system).values()]
+    transport = select_transport(named, packet_keys(network), is_compose="compose" in system)
+    plan = default_plan_for(system, transport, timeout_s, _promises(data), _seconds_or_none(data.get("duration")))
     _add_faults_and_times(data, plan, diagnostics)
     if not _node_names(system):
         data["faults"] = []  # Their targets would only add follow-up errors to the one in `nodes`.

@@ -12,6 +12,7 @@ import msgspec
 from chaosctl.analysis.history.event_types.runner import NotTried, StepEnded
 from chaosctl.analysis.verdict.steady_state import STEADY_WINDOW_NS
 from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable
+from chaosctl.experiment.service import transport_of
 from chaosctl.experiment.service_defaults import default_plan_for
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.faults.node_faults import Pause
@@ -97,7 +98,7 @@ class Steps(msgspec.Struct):
         # The faults that this experiment would get if its file listed none.
         default_faults = default_plan_for(
             as_written(experiment.system),
-            experiment.network,
+            transport_of(experiment),
             experiment.workload.timeout,
             experiment.expect.promises,
             experiment.duration,
