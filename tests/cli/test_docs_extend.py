@@ -7,6 +7,7 @@ first.
 
 import ast
 import asyncio
+import json
 import re
 import runpy
 import shlex
@@ -25,6 +26,7 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.dask_pool import DaskPool
 from chaosctl.search.seed_job import SeedJob, run_seed
+from tests.runner.whole_program import echo_experiment
 
 PAGE = (Path(__file__).parents[2] / "docs" / "extend.md").read_text(encoding="utf-8")
 REFERENCE = (Path(__file__).parents[2] / "docs" / "reference.md").read_text(encoding="utf-8")
@@ -103,13 +105,13 @@ def test_run_works_inside_an_event_loop(repository):
 
 @pytest.mark.processes
 @pytest.mark.thorough
-def test_real_processes_run_inside_an_event_loop(repository):
-    write_with_sibling(repository, FIXED_IDS)
+def test_real_processes_run_inside_an_event_loop():
+    Path("echo.toml").write_text(echo_experiment("wrong"))
 
     async def run():
-        return chaosctl.run(repository / "ids.toml", overrides={"duration": "200ms", "faults": []}, results="results")
+        return chaosctl.run("echo.toml")
 
-    assert asyncio.run(run()).verdict != "fail"  # It may be unknown on a busy machine.
+    assert asyncio.run(run()).verdict == "fail"
 
 
 def test_type_checkers_see_the_public_names():
@@ -257,14 +259,14 @@ def plant_error(file, before):
     return f"{file.name}, line {len(head.splitlines())}: ZeroDivisionError"
 
 
-@pytest.mark.parametrize("is_simulated", [True, pytest.param(False, marks=ON_PROCESSES)])
-def test_an_error_in_a_role_fails_the_run_with_its_line(repository, is_simulated):
+@pytest.mark.parametrize("runtime", ["--simulate", pytest.param("--slowdown 1", marks=ON_PROCESSES)])
+def test_an_error_in_a_role_fails_the_run_with_its_line(repository, runtime):
     write_with_sibling(repository, FIXED_IDS)
     place = plant_error(repository / "protocol" / "roles.py", "self.last += 1")
-    result = chaosctl.run(repository / "ids.toml", simulate=is_simulated, overrides={"recovery_timeout": "1s"})
-    assert result.verdict == "fail"
-    assert f"Error in your code: {place}" in result.why
-    assert "on_exit" not in result.why, "a restart would hide the error"
+    run_chaosctl(f"run {runtime} --set recovery_timeout=1s repository/ids.toml", exit_code=1)
+    why = json.loads(run_chaosctl("report --json"))["verdict"]["why"]
+    assert f"Error in your code: {place}" in why
+    assert "on_exit" not in why, "a restart would hide the error"
 
 
 @pytest.mark.parametrize(

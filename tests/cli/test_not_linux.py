@@ -21,8 +21,9 @@ def chaosctl(tmp_path):
     return partial(Program(tmp_path).run, PYTHONPATH=str(tmp_path))
 
 
+@pytest.mark.thorough
 def test_simulation_check_report_and_sweep_work(chaosctl):
-    name = "raft-election/leader-crash"
+    name = "paxos/no-fault"
     for command in (f"run --simulate {name}", "check", "report --html --junit", f"sweep {name} --seeds 1 --workers 1"):
         result = chaosctl(*command.split())
         assert (result.returncode, result.stderr) == (0, ""), command

@@ -59,13 +59,16 @@ def run_on_terminal(program, *arguments, **environment):
 
 
 @pytest.mark.parametrize(
-    ("behaviour", "code", "headline"),
-    [("correct", 0, "PASS"), ("wrong", 1, "FAIL"), ("wrong-reply", 4, "UNKNOWN")],
+    ("behaviour", "code", "headline", "columns"),
+    [("correct", 0, "PASS", 100), ("wrong", 1, "FAIL", 60), ("wrong-reply", 4, "UNKNOWN", 100)],
 )
-def test_exit_code_and_first_line_report_the_verdict(program, behaviour, code, headline):
-    result = program.run("run", program.write(echo_experiment(behaviour)))
+def test_exit_code_and_plain_text_report_the_verdict(program, behaviour, code, headline, columns):
+    result = program.run("run", program.write(echo_experiment(behaviour)), COLUMNS=str(columns), TERM="xterm-256color")
     assert (result.returncode, result.stderr) == (code, "")
     assert headline in result.stdout.splitlines()[0]
+    assert "\x1b" not in result.stdout
+    texts = [line for line in result.stdout.splitlines() if "chaosctl report" not in line]  # Commands stay whole.
+    assert max(map(len, texts)) <= columns
 
 
 def test_expected_failure_exits_0(program):
@@ -130,20 +133,12 @@ def test_json_agrees_across_commands(program):
     assert (json.loads(check_result.stdout), check_result.returncode) == (run_document, 1)
 
 
-@pytest.mark.thorough
-def test_piped_output_is_plain(program):
-    for columns in ("60", "100"):
-        result = program.run("run", program.write(echo_experiment("wrong")), COLUMNS=columns, TERM="xterm-256color")
-        assert result.stderr == ""
-        assert "\x1b" not in result.stdout
-        texts = [line for line in result.stdout.splitlines() if "chaosctl report" not in line]  # Commands stay whole.
-        assert max(map(len, texts)) <= int(columns)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("option", ["--json", "--quiet", "--simulate"])
 def test_closed_pipe_keeps_the_exit_code(program, option):
-    file = "raft-election/leader-crash" if option == "--simulate" else program.write(echo_experiment("correct"))
+    file = "paxos/no-fault" if option == "--simulate" else program.write(echo_experiment("correct"))
     process = program.start("run", option, file)
     process.stdout.close()
     stderr = process.stderr.read()

@@ -10,14 +10,18 @@ from unittest.mock import Mock
 import pytest
 
 from chaosctl.search.seed_job import run_seed
-from tests.conftest import every_third
 from tests.mutants.hunt import HuntJob, SearchLimit, hunt, planted_bugs
 from tests.mutants.mutant import edited_sources, failure_names, installed, schedule_text
 from tests.mutants.table import CONTROLS, MUTANTS
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("mutant", every_third(MUTANTS), ids=str)
+def _marks(mutant):
+    """CI runs the first mutant of each pattern, and `make conformance` the others."""
+    is_first = mutant is next(each for each in MUTANTS if each.pattern == mutant.pattern)
+    return pytest.mark.thorough if is_first else pytest.mark.conformance
+
+
+@pytest.mark.parametrize("mutant", [pytest.param(each, marks=_marks(each)) for each in MUTANTS], ids=str)
 def test_mutant_fails_its_check(mutant, simulate):
     with installed(mutant):
         run = simulate(mutant.text, overrides=list(mutant.overrides))

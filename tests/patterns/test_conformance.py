@@ -1,6 +1,6 @@
 """Every experiment ends as its file expects, in both runtimes.
 
-CI simulates one experiment per pattern and an eighth of the others, and runs a sample on processes. `make conformance`
+CI simulates one experiment per pattern, and runs a sample on processes. `make conformance`
 simulates the rest, and runs all of them on processes. In `make test`, the golden transcripts cover each pattern.
 """
 
@@ -16,11 +16,12 @@ BUILT_IN = set(library.experiment_names())
 
 SAMPLE = [
     "paxos/minority-partition",
-    "raft-election/half-quorum",
     "raft-election/leader-crash",
     "two-phase-commit/log-after-send",
+    "two-phase-commit/mixed-server-crash",
+    "outbox/redis-append-only",
 ]
-"""CI runs these on processes: a crash, a partition and two expected failures."""
+"""CI runs these on processes: a partition, a crash, an expected failure, real databases and a real broker."""
 
 
 SLOWDOWN = 4
@@ -36,18 +37,14 @@ def runtimes_of(name: str) -> list[str]:
     return expect.get("runtimes", ["processes", "simulation"])
 
 
-def _marks(number: int, name: str) -> list[pytest.MarkDecorator]:
-    is_sampled = name in BUILT_IN - HEAVY and (number % 8 == 0 or library.is_starting_point(name))
+def _marks(name: str) -> list[pytest.MarkDecorator]:
+    is_sampled = name in BUILT_IN - HEAVY and library.is_starting_point(name)
     return [pytest.mark.thorough if is_sampled else pytest.mark.conformance]
 
 
 @pytest.mark.parametrize(
     "name",
-    [
-        pytest.param(name, marks=_marks(number, name))
-        for number, name in enumerate(EXPERIMENTS)
-        if "simulation" in runtimes_of(name)
-    ],
+    [pytest.param(name, marks=_marks(name)) for name in EXPERIMENTS if "simulation" in runtimes_of(name)]
 )
 def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
     run = simulate(name)

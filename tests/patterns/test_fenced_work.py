@@ -21,6 +21,7 @@ from chaosctl.patterns.elections.leadership import (
     Written,
 )
 from tests.patterns.fake_calls import FakeCalls
+from tests.conftest import every_third
 
 pytestmark = pytest.mark.thorough
 
@@ -105,7 +106,7 @@ def test_resource_can_be_placed_apart():
 # Whole runs.
 
 
-@pytest.mark.parametrize("pattern", ELECTIONS)
+@pytest.mark.parametrize("pattern", every_third(ELECTIONS))
 def test_isolated_leader_does_no_damage(pattern, simulate):
     run = simulate("elections/cut-from-members", seed=2, overrides=[f"system.pattern='{pattern}'"])
     assert run.verdict == "pass"

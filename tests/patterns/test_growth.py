@@ -42,6 +42,7 @@ def calls_by_function(simulate, pattern: str, seconds: int) -> Counter[object]:
     return calls
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", CASES)
 def test_no_function_is_called_quadratically_often(pattern, simulate):
     short = calls_by_function(simulate, pattern, 1)

@@ -54,9 +54,10 @@ def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
     assert run.verdict == "pass", run.why
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("pattern", "broken", "check"),
-    every_third(
+    (
         [
             ("two-phase-commit", "heur-commit", "atomic-commit"),
             ("two-phase-commit", "presume-commit", "conservation"),

@@ -58,10 +58,11 @@ def test_summary_of_many_experiments_keeps_the_unexpected_one():
     assert text.endswith("100 experiments: 99 as expected, 1 not as expected.\n")
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_several_runs_end_with_a_summary_and_next_shows_the_rest(tmp_path):
     program = Program(tmp_path)
-    names = ["split-brain/two-three-both-serve", "bully/leader-crash"]
+    names = ["split-brain/two-three-both-serve", "paxos/no-fault"]
     text = program.run(
         "run", "--simulate", "--results", "it's a folder " * 6, *names, COLUMNS=str(TERMINAL_COLUMNS)
     ).stdout

@@ -1,12 +1,11 @@
 """The example nodes, correct and broken, get the verdicts that their experiment files expect.
 
-CI runs each program in one of its two languages, in turn; `make conformance` in both.
+CI runs every fifth file, and `make conformance` all.
 """
 
 import re
 import shutil
 import tomllib
-from itertools import groupby
 from pathlib import Path
 
 import pytest
@@ -32,18 +31,12 @@ PROGRAMS = [
 ]
 
 
-def pick_one_language_per_program():
-    """Return one file of each program: the first in JavaScript, the next in Python, and so on."""
-    programs = [list(files) for _, files in groupby(EXPERIMENT_FILES, lambda path: re.sub("-(js|py)$", "", path.stem))]
-    return [files[number % len(files)] for number, files in enumerate(programs)]
-
-
 @pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_every_example_ends_as_its_file_expects(tmp_path):
     assert len(EXPERIMENT_FILES) == 20
-    files = EXPERIMENT_FILES if IS_FULL else pick_one_language_per_program()
+    files = EXPERIMENT_FILES if IS_FULL else EXPERIMENT_FILES[::5]
     files = [path for path in files if shutil.which("node") or not path.stem.endswith("-js")]
     verdicts = Program(tmp_path).run_all(files)
 

@@ -8,7 +8,7 @@ import pytest
 
 from chaosctl.search.determinism import check_determinism
 from chaosctl.search.seed_job import SeedJob
-from tests.conftest import EXPERIMENTS, text_of
+from tests.conftest import every_third, EXPERIMENTS, text_of
 from tests.search.leaky import trace_leaky_run
 
 LEAKY = """
@@ -40,12 +40,12 @@ def find_differences(leak=None):
 
 @pytest.mark.parametrize(
     ("leak", "place"),
-    [
+    every_third([
         ("set", "events.jsonl.gz, number"),
         ("draws", "draw of node/n"),
         ("address", "events.jsonl.gz, number"),
         ("runs", "events.jsonl.gz, number"),
-    ],
+    ]),
 )
 def test_planted_leak_is_located(leak, place):
     differences_by_seed = find_differences(leak)
@@ -72,6 +72,7 @@ def test_built_in_experiment_is_deterministic():
     assert not differences
 
 
+@pytest.mark.conformance
 def test_swarm_is_deterministic():
     jobs = [SeedJob(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(2)]
     assert [difference for _, difference in check_determinism(jobs, workers=2)] == [None] * 2

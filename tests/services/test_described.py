@@ -85,7 +85,7 @@ def test_a_real_system_ends_as_published(run_file, name):
 
 @pytest.mark.processes
 @pytest.mark.thorough
-@pytest.mark.parametrize("name", ["mariadb", "postgresql"])
+@pytest.mark.parametrize("name", ["postgresql", pytest.param("mariadb", marks=pytest.mark.conformance)])
 def test_a_database_is_serializable_through_a_crash(run_file, name):
     crash = 'faults=[{ kind = "crash", target = "all", at = "1s", restart_after = "100ms" }]'
     run = run_file(library.find_experiment(f"{name}/serializable"), crash)

@@ -63,6 +63,7 @@ def write_shop(bug):
     return "app.toml"
 
 
+@pytest.mark.thorough
 def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
     result = explore(write_shop("twice"), "--limit=1")
     (finding,) = result["findings"]

@@ -80,15 +80,9 @@ def test_only_majority_writes_survive_a_partition(run_example, name, valid):
     assert verdict.checks["linearizable"].result == valid
 
 
-@pytest.mark.scaled
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
-    ("name", "may_fail"),
-    [
-        ("bank", {"ack-truth"}),
-        pytest.param("lock", LOCK_CHECKS, marks=pytest.mark.conformance),
-        pytest.param("bank-no-failover", set(), marks=pytest.mark.conformance),
-    ],
+    ("name", "may_fail"), [("bank", {"ack-truth"}), ("lock", LOCK_CHECKS), ("bank-no-failover", set())]
 )
 def test_two_primaries_fail_the_checks(run_example, name, may_fail):
     """Which of the checks in `may_fail` fail depends on timing, but at least one must."""
@@ -132,6 +126,7 @@ def running_store(tmp_path):
         process.kill()
 
 
+@pytest.mark.thorough
 def test_an_external_store_can_be_tested_repeatedly(tmp_path, running_store):
     file = tmp_path / "running.toml"
     file.write_text(
@@ -149,6 +144,7 @@ write = {{ put = "/kv/{{key}}", body = "{{value}}" }}
         assert run_one(plan, tmp_path, simulate=False).verdict.verdict == "pass"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("override", "message"),
     [
@@ -220,7 +216,7 @@ def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeyp
         run_example(tmp_path / "store.toml", f"system.service.operations.{operation}")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.skipif(not shutil.which("etcd"), reason="needs etcd")
 def test_etcd_and_its_leader_are_tested_from_toml_alone(run_example):
     finished = run_example("etcd/gateway.toml")

@@ -89,8 +89,7 @@ def test_signals_do_not_affect_the_recording(monkeypatch: pytest.MonkeyPatch) ->
 @pytest.mark.thorough
 def test_the_hash_seed_does_not_affect_the_recording() -> None:
     expected = [digest(name, SEED) for name in SAMPLE_EXPERIMENTS]
-    for hash_seed in ("0", "4294967295"):  # The ends of its range.
-        assert digests_in_subprocess(SAMPLE_EXPERIMENTS, SEED, hash_seed) == expected
+    assert digests_in_subprocess(SAMPLE_EXPERIMENTS, SEED, hash_seed="4294967295") == expected  # Ours is random.
     assert digest(SAMPLE_EXPERIMENTS[0], SEED + 1) != expected[0]
 
 

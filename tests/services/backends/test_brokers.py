@@ -1,6 +1,6 @@
 """Runs with Redis as the broker: acknowledged messages survive a crash, or a check fails.
 
-Each experiment states its expected verdict in its own file, so most tests only run it and assert `as_expected`.
+tests/patterns/test_conformance.py compares the verdicts of all these experiments.
 """
 
 import pytest
@@ -13,23 +13,11 @@ from tests.services.backends.conftest import need
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
-CONFORMANCE_ONLY = pytest.mark.conformance
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        "redis-append-only",
-        pytest.param("redis-relay-crash", marks=CONFORMANCE_ONLY),
-        pytest.param("redis-order", marks=CONFORMANCE_ONLY),
-    ],
-)
-def test_a_persistent_broker_delivers_despite_faults(name, on_processes):
-    need("redis")
-    run = on_processes(f"outbox/{name}")
-    assert run.as_expected, run.why
 
 
+@pytest.mark.conformance
 def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processes):
     need("redis")
     run = on_processes("outbox/redis-snapshots", overrides=["grace=5s"])  # A busy machine restarts Redis late.
@@ -39,19 +27,6 @@ def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processe
     assert 0 < run.metric("lost-writes") <= len(run.events("repaired"))
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        "redis-append-only",
-        pytest.param("redis-snapshots", marks=CONFORMANCE_ONLY),
-        pytest.param("redis-order", marks=CONFORMANCE_ONLY),
-    ],
-)
-def test_half_messages_are_as_durable_as_redis_is_configured(name, on_processes):
-    """A half message is one that the broker holds back until its producer commits."""
-    need("redis")
-    run = on_processes(f"message-transaction/{name}")
-    assert run.as_expected, run.why
 
 
 @pytest.mark.conformance

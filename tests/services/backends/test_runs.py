@@ -1,6 +1,6 @@
-"""Two-phase commit on real database servers gives the expected verdicts, and leaves no server running.
+"""Two-phase commit on real database servers names their errors, and leaves no server running.
 
-Each experiment states its expected verdict in its own file, so most tests only run it and assert `as_expected`.
+tests/patterns/test_conformance.py compares the verdicts of all these experiments.
 """
 
 import os
@@ -21,16 +21,10 @@ pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 ORDINARY_UID = 1000
 
 
-@pytest.mark.parametrize("name", ["postgresql-deadlock", "mixed-server-crash"])
-def test_two_phase_commit_on_real_databases_ends_as_on_the_embedded_one(name, on_processes):
-    need("postgresql", "mariadb")
-    run = on_processes(f"two-phase-commit/{name}")
-    assert run.as_expected, run.why
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param("postgresql-fifty-one", marks=pytest.mark.conformance), "postgresql-disconnect"]
-)
+@pytest.mark.conformance
+@pytest.mark.parametrize("name", ["postgresql-fifty-one", "postgresql-disconnect"])
 def test_database_errors_abort_with_participant_error(name, on_processes):
     need("postgresql")
     run = on_processes(f"two-phase-commit/{name}")
