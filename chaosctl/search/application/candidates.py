@@ -70,6 +70,12 @@ class Candidate(NamedTuple):
     def is_outage(self) -> bool:
         return dict(self.keys).get("restart_after", RESTART_AFTER) != RESTART_AFTER
 
+    def breaks(self, link: tuple[str, str]) -> bool:
+        """Return whether the first service of a link must connect to the second anew, without a restart of its own."""
+        keys = dict(self.keys)
+        ends = self.site.message[:2] if self.site else (keys.get("from"), keys.get("to"))
+        return self.crash_target == link[1] or (self.kind in ("reset", "half-open") and set(ends) == set(link))
+
     @property
     def action(self) -> str:
         """The fault in a few words, without its place."""

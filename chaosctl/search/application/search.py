@@ -163,6 +163,7 @@ class FaultSearch:
         everything = _in_turns([list(each.everything(self._options.occurrences)) for each in by_target])
 
         short_plan = _kinds_in_turns(short_plan)
+        _add_outages(short_plan, by_target, runner.client)
         rest = _kinds_in_turns([candidate for candidate in dict.fromkeys(everything) if candidate not in short_plan])
         self.candidates = short_plan + rest if self._options.is_thorough else short_plan
         if rest and not self._options.is_thorough:
@@ -228,12 +229,6 @@ class FaultSearch:
             if service not in crashed and not (system.services[service].stub or system.services[service].leave_out):
                 crashes = filter(None, (each.crash_of(service) for each in async_first))
                 more.append(next(crashes, by_target[-1].crash_at_start(service)))
-
-        # Only a program that waits for work can give up for good. Some do so only if they are idle when it begins.
-        used_in_background = {kind.dest for kind in client.background_kinds}
-        used_in_background.update(site.message.source for each in by_target for site in each.deliveries)
-        servers = filter(client.is_server, sorted(used_in_background))
-        more += [async_first[0].crash_at_start(server, is_outage=True) for server in servers]
         return [candidate for candidate in more if candidate]
 
     # What is not compared.
@@ -294,6 +289,21 @@ def _unreachable_writes(target: Target, samples: list[Sample], sites: Iterable[S
     ]
 
 
+def _add_outages(plan: list[Candidate], by_target: list[Candidates], client: TrialClient) -> None:
+    """Insert an outage of each server at which a program waits for work. Only such a program can give up for good.
+
+    Some do so only if they are idle, and only at their first reconnection, as in celery#8030. So the outage precedes
+    every trial that breaks such a link. It comes no earlier, because it takes longer than a dozen others.
+    """
+    waiting = {(kind.source, kind.dest) for kind in client.background_kinds}
+    waiting.update((site.message.dest, site.message.source) for each in by_target for site in each.deliveries)
+    for server in sorted({server for _, server in waiting if client.is_server(server)} if by_target else ()):
+        links = [link for link in waiting if link[1] == server]
+        position = next((number for number, each in enumerate(plan) if any(map(each.breaks, links))), len(plan))
+        request = max(by_target, key=lambda each: each.target.is_async)
+        plan.insert(position, request.crash_at_start(server, is_outage=True))
+
+
 def _in_turns(lists: list[list[Candidate]]) -> list[Candidate]:
     return [candidate for turn in zip_longest(*lists) for candidate in turn if candidate]
 
@@ -302,6 +312,5 @@ def _kinds_in_turns(candidates: list[Candidate]) -> list[Candidate]:
     """Let the kinds of trials take turns, so that a search that is cut short has tried each."""
     by_kind: defaultdict[str, list[Candidate]] = defaultdict(list)
     for candidate in dict.fromkeys(candidates):
-        # An outage comes early. Some clients give up only at their first reconnection, as in celery#8030.
-        by_kind[candidate.kind].insert(0 if candidate.is_outage and not candidate.site else len(candidates), candidate)
+        by_kind[candidate.kind].append(candidate)
     return _in_turns(list(by_kind.values()))
