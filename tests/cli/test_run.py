@@ -133,8 +133,6 @@ def test_json_agrees_across_commands(program):
     assert (json.loads(check_result.stdout), check_result.returncode) == (run_document, 1)
 
 
-
-
 @pytest.mark.thorough
 @pytest.mark.parametrize("option", ["--json", "--quiet", "--simulate"])
 def test_closed_pipe_keeps_the_exit_code(program, option):

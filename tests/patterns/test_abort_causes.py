@@ -1,6 +1,7 @@
 """Abort causes: each is the only cause in some experiment, and together they add up to the abort rate."""
 
 import pytest
+
 from tests.conftest import every_third
 
 pytestmark = pytest.mark.thorough
@@ -50,7 +51,8 @@ def test_abort_is_counted_under_its_cause(experiment, cause, overrides, simulate
 
 
 @pytest.mark.parametrize(
-    "experiment", every_third(["two-phase-commit/order-crash", "two-phase-commit/read-only", "tcc/order-crash", "saga/order-crash"])
+    "experiment",
+    every_third(["two-phase-commit/order-crash", "two-phase-commit/read-only", "tcc/order-crash", "saga/order-crash"]),
 )
 def test_causes_add_up_to_the_abort_rate(experiment, simulate):
     run = simulate(experiment)

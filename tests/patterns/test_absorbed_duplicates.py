@@ -5,8 +5,8 @@ A participant *absorbs* a request that it has already carried out: it answers ag
 
 import pytest
 
-from tests.patterns.runs import with_faults
 from tests.conftest import every_third
+from tests.patterns.runs import with_faults
 
 pytestmark = pytest.mark.thorough
 
@@ -40,7 +40,15 @@ def test_each_participant_absorbs_a_duplicate_once(experiment, message, particip
 
 @pytest.mark.parametrize(
     "experiment",
-    every_third(["two-phase-commit/no-fault", "tcc/no-fault", "saga/refusals", "outbox/refusals", "message-transaction/no-fault"]),
+    every_third(
+        [
+            "two-phase-commit/no-fault",
+            "tcc/no-fault",
+            "saga/refusals",
+            "outbox/refusals",
+            "message-transaction/no-fault",
+        ]
+    ),
 )
 def test_nothing_is_absorbed_without_duplicates(experiment, simulate):
     run = simulate(experiment)

@@ -43,8 +43,7 @@ def _marks(name: str) -> list[pytest.MarkDecorator]:
 
 
 @pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=_marks(name)) for name in EXPERIMENTS if "simulation" in runtimes_of(name)]
+    "name", [pytest.param(name, marks=_marks(name)) for name in EXPERIMENTS if "simulation" in runtimes_of(name)]
 )
 def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
     run = simulate(name)

@@ -20,8 +20,8 @@ from chaosctl.patterns.elections.leadership import (
     Write,
     Written,
 )
-from tests.patterns.fake_calls import FakeCalls
 from tests.conftest import every_third
+from tests.patterns.fake_calls import FakeCalls
 
 pytestmark = pytest.mark.thorough
 

@@ -4,6 +4,7 @@ That business, in tcc_deductions.py, takes the money at Try instead of reserving
 """
 
 import pytest
+
 from tests.conftest import every_third
 
 pytestmark = pytest.mark.thorough

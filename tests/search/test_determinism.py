@@ -8,7 +8,7 @@ import pytest
 
 from chaosctl.search.determinism import check_determinism
 from chaosctl.search.seed_job import SeedJob
-from tests.conftest import every_third, EXPERIMENTS, text_of
+from tests.conftest import EXPERIMENTS, every_third, text_of
 from tests.search.leaky import trace_leaky_run
 
 LEAKY = """
@@ -40,12 +40,14 @@ def find_differences(leak=None):
 
 @pytest.mark.parametrize(
     ("leak", "place"),
-    every_third([
-        ("set", "events.jsonl.gz, number"),
-        ("draws", "draw of node/n"),
-        ("address", "events.jsonl.gz, number"),
-        ("runs", "events.jsonl.gz, number"),
-    ]),
+    every_third(
+        [
+            ("set", "events.jsonl.gz, number"),
+            ("draws", "draw of node/n"),
+            ("address", "events.jsonl.gz, number"),
+            ("runs", "events.jsonl.gz, number"),
+        ]
+    ),
 )
 def test_planted_leak_is_located(leak, place):
     differences_by_seed = find_differences(leak)

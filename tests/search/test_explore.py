@@ -100,7 +100,9 @@ EXPLORE_EXPERIMENTS = sorted(name for name in EXPERIMENTS if "/explore" in name)
 @pytest.mark.parametrize(
     "name",
     [
-        pytest.param(name, marks=[] if name in ("quorum-register/explore", "tcc/explore") else [pytest.mark.conformance])
+        pytest.param(
+            name, marks=[] if name in ("quorum-register/explore", "tcc/explore") else [pytest.mark.conformance]
+        )
         for name in EXPLORE_EXPERIMENTS
     ],
 )

@@ -20,8 +20,8 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink import CONFIRMATION_RUNS, Budget, ShrinkResult, shrink, write_file
 from chaosctl.support.errors import BadInput
-from tests.patterns.runs import with_script
 from tests.conftest import every_third
+from tests.patterns.runs import with_script
 
 PLANTED = """
 name = "planted"
@@ -176,11 +176,13 @@ workload = { rate = 50 }
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("chance", "kind"),
-    every_third([
-        ('faults=[{ kind = "loss", probability = "30%" }]', "loss"),
-        ('network={ loss = "20%", latency = { distribution = "exponential", mean = "2ms" } }', "loss"),
-        ('network.links=[{ from = "resource-manager", duplicate = "30%" }]', "duplicate"),
-    ]),
+    every_third(
+        [
+            ('faults=[{ kind = "loss", probability = "30%" }]', "loss"),
+            ('network={ loss = "20%", latency = { distribution = "exponential", mean = "2ms" } }', "loss"),
+            ('network.links=[{ from = "resource-manager", duplicate = "30%" }]', "duplicate"),
+        ]
+    ),
 )
 def test_random_faults_become_the_message_that_matters(chance: str, kind: str) -> None:
     minimal = shrink(load(NO_DEDUP, catalogue(), overrides=[chance]), 1, Budget(seconds=math.inf)).experiment

@@ -16,7 +16,7 @@ from chaosctl.search.pool import Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
 from chaosctl.search.sweep import SweepOptions, as_document, sweep
 from chaosctl.support.errors import ExitCode
-from tests.conftest import every_third, IS_FULL, SHIPPED_PATTERNS
+from tests.conftest import IS_FULL, SHIPPED_PATTERNS, every_third
 
 SOAK = Path(__file__).parent.parent / "soak"
 SOAK_FILES = sorted(SOAK.glob("*.toml"))
@@ -72,17 +72,19 @@ def test_correct_pattern_survives_a_swarm(path, tmp_path):
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "broken"),
-    every_third([
-        ("paxos", "own-value"),
-        ("paxos", "accept-any"),
-        ("paxos", "learner-any"),
-        ("raft-election", "vote-unsynced"),
-        ("raft-election", "votes-again"),
-        ("raft-election", "vote-counter"),
-        ("two-phase-commit", "presume-commit"),
-        ("two-phase-commit", "heur-commit"),
-        ("two-phase-commit", "no-retry"),
-    ]),
+    every_third(
+        [
+            ("paxos", "own-value"),
+            ("paxos", "accept-any"),
+            ("paxos", "learner-any"),
+            ("raft-election", "vote-unsynced"),
+            ("raft-election", "votes-again"),
+            ("raft-election", "vote-counter"),
+            ("two-phase-commit", "presume-commit"),
+            ("two-phase-commit", "heur-commit"),
+            ("two-phase-commit", "no-retry"),
+        ]
+    ),
 )
 def test_broken_variant_fails_within_twenty_seeds(pattern, broken):
     """Random faults rarely expose log-after-send (1 seed in 200), promise-unsynced and half-quorum."""

@@ -14,9 +14,6 @@ from tests.services.backends.conftest import need
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
 
-
-
-
 @pytest.mark.conformance
 def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processes):
     need("redis")
@@ -25,8 +22,6 @@ def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processe
     assert run.violated <= {"acknowledged-messages"}
     assert fails_given_time("acknowledged-messages", run.finished.recording)
     assert 0 < run.metric("lost-writes") <= len(run.events("repaired"))
-
-
 
 
 @pytest.mark.conformance

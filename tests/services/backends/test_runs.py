@@ -21,8 +21,6 @@ pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 ORDINARY_UID = 1000
 
 
-
-
 @pytest.mark.conformance
 @pytest.mark.parametrize("name", ["postgresql-fifty-one", "postgresql-disconnect"])
 def test_database_errors_abort_with_participant_error(name, on_processes):
