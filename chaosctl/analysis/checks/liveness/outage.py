@@ -42,9 +42,10 @@ MAX_TIMEOUT_SHARE = 0.1
 def find_outage(recording: Recording) -> CheckResult | None:
     """Judge the operations that still failed when the runner gave up waiting. Return None if the system recovered."""
     events = events_of(recording, NotRecovered)
-    if not events:
-        return None
-    outage = events[0]
+    return _judge_outage(recording, events[0]) if events else None
+
+
+def _judge_outage(recording: Recording, outage: NotRecovered) -> CheckResult:
     unserved = sorted(outage.unserved, key=lambda operation: not operation.is_required)
     worst = unserved[0]
     symptom = _outage_text(recording, outage, worst)
@@ -53,18 +54,17 @@ def find_outage(recording: Recording) -> CheckResult | None:
         for operation in unserved[:MAX_SHOWN_OPERATIONS]
     ]
 
-    if advice := _tight_timeout_advice(recording) or _overload_advice(recording):
+    if advice := _tight_timeout_advice(recording):
         return untested(f"{symptom} {advice}", *evidence)
-    if not worst.is_required:  # The run does not show that a healthy system serves it.
+    if advice := _overload_advice(recording):
+        return untested(f"{symptom} {advice}", *evidence)
+    if not worst.is_required:
         return untested(f"{symptom} {_longer_wait_advice(outage)}", *evidence)
-    if worst.error == "net-timeout" and _was_never_answered(recording, worst):
-        # The clients' timeout may be too short even for a healthy system.
+    if _always_timed_out(recording, worst):
         return as_suspected(untested(symptom, *evidence), recording.info.timeout_advice or timeout_advice(recording))
-    if worst.error == "net-timeout" and recording.info.is_lossy and not recording.info.repairs_loss:
-        # Each lost attempt costs a whole timeout, so a few unlucky ones fill the wait.
+    if _may_have_lost_each_attempt(recording, outage, worst):
         advice = f"The network may have lost each attempt. {_longer_wait_advice(outage)}"
-        if outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * recording.info.timeout * NS_PER_S:
-            return as_suspected(untested(symptom, *evidence), advice)
+        return as_suspected(untested(symptom, *evidence), advice)
 
     return overdue(
         f"{symptom} {_longer_wait_advice(outage)}" if worst.symptom == "fails" else symptom,
@@ -115,10 +115,17 @@ def _overload_advice(recording: Recording) -> str | None:
     return f"Before any fault, {timeouts} of {len(calls)} operations timed out. Reduce {load_key(recording)}."
 
 
-def _was_never_answered(recording: Recording, operation: UnservedOperation) -> bool:
-    """Return whether no call of this kind got an answer. If the history has none, all calls count."""
+def _always_timed_out(recording: Recording, operation: UnservedOperation) -> bool:
+    """Return whether it timed out, and no call of its kind got an answer. If the history has none, all calls count."""
     calls = calls_of(recording, operation.kind) or calls_of(recording)
-    return not any(call.is_answered for call in calls)
+    return operation.error == "net-timeout" and not any(call.is_answered for call in calls)
+
+
+def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, operation: UnservedOperation) -> bool:
+    """Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait."""
+    info = recording.info
+    had_few_attempts = outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * info.timeout * NS_PER_S
+    return operation.error == "net-timeout" and info.is_lossy and not info.repairs_loss and had_few_attempts
 
 
 # Wording.
