@@ -18,7 +18,9 @@ from collections.abc import Sequence
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.event_types.runner import NeverAsked
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.result import CheckResult, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.support.units import NS_PER_S
@@ -116,9 +118,9 @@ def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
     if not failures:
         return ""
     info = recording.info
-    faults_start_ns = min((row.time for row in recording.faults if row.phase == "applied"), default=info.load_end_ns)
+    faults_start_ns = min((fault.start_ns for fault in fault_periods(recording, info.end_ns)), default=END_OF_TIME)
     count_in_faults = sum(call.ended_ns > faults_start_ns and call.invoked.time < info.load_end_ns for call in failures)
-    if recording.faults and count_in_faults > MOSTLY * len(failures):
+    if count_in_faults > MOSTLY * len(failures):
         # The faults may explain every failure, so the system needs requests without them.
         if info.is_scripted:
             return "Add operations to workload.script after the faults."

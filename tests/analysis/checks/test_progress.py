@@ -1,4 +1,4 @@
-"""Which exits fail a run. Recovery is tested with whole runs, in tests/runner/test_recovery.py.
+"""Which exits and outages fail a run. Recovery is tested with whole runs, in tests/runner/test_recovery.py.
 
 An exit is `expected` if a fault caused it. Each event is written as `node event field=value`. `@100` sets its time in
 ms, and `!` marks an event that the runner recorded.
@@ -6,10 +6,14 @@ ms, and `!` marks an event that the runner recorded.
 
 import pytest
 
-from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 
 EXITED = "@0 !n2 ready incarnation=0; @700 !n2 exited incarnation=0 status=2 error=panic"
 RESTART_FAILED = "@800 !n2 exited incarnation=1 expected=false was_starting=true status=1 error=corrupt"
+GAVE_UP = (
+    f"@14000 !runner not_recovered since_ns={10_000 * MS} until_ns={14_000 * MS} timeout_ns={4000 * MS}"
+    ' unserved=[{"node":"n1","kind":"read","error":"net-timeout","is_required":true}]'
+)
 
 
 @pytest.mark.parametrize(
@@ -36,3 +40,19 @@ def test_an_exit_fails_unless_a_fault_caused_it_or_the_file_allows_it(events, ma
 def test_an_application_is_not_blamed_for_a_server_that_cannot_start_again(server, valid):
     run = RecordingBuilder(f"{EXITED} expected=true; {RESTART_FAILED}", tolerates_exits=True, server_nodes=(server,))
     assert run.call("read", 0, 5).check("progress").result == valid
+
+
+def test_a_fault_that_never_started_does_not_excuse_a_service_that_hangs():
+    run = RecordingBuilder(GAVE_UP, sees_messages=False).call("read", 0, 5).call("read", 1000, 2000, "info:net-timeout")
+    assert run.check("progress").result == "fail"
+    assert run.fault_row("never", 8000).check("progress").result == "fail"
+
+
+def test_an_outage_is_blamed_on_the_last_fault_that_started():
+    run = RecordingBuilder(GAVE_UP, is_stepwise=True).call("read", 0, 5).fault(1000, 2000)
+    assert "read after split," in run.fault_row("never", 8000, name="crash").check("progress").why
+
+
+def test_timeouts_are_not_blamed_on_a_fault_that_never_started():
+    run = RecordingBuilder(workload="key-value").call("read", 7500, 8500, "info:net-timeout").fault_row("never", 8000)
+    assert "set workload.timeout" in run.check("progress").why

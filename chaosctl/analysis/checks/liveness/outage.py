@@ -17,6 +17,7 @@ from statistics import median
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.verdict.advice import (
@@ -105,10 +106,11 @@ def _overload_advice(recording: Recording) -> str | None:
 
     This is only for a system whose messages chaosctl does not see. There, a queued request looks like an ignored one.
     """
-    if recording.info.sees_messages or not recording.faults:
+    faults_start_ns = Phases.of(recording).faults_start_ns
+    if recording.info.sees_messages or faults_start_ns is None:
         return None
     # Before time 0 the nodes are still starting, so those calls do not count.
-    calls = [call for call in calls_of(recording) if 0 < call.ended_ns < recording.faults[0].time]
+    calls = [call for call in calls_of(recording) if 0 < call.ended_ns < faults_start_ns]
     timeouts = sum(call.error == "net-timeout" for call in calls)
     if timeouts <= MAX_TIMEOUT_SHARE * len(calls):
         return None
@@ -143,7 +145,7 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOper
     }[worst.symptom]
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we know which one it was.
-    earlier_faults = [fault for fault in recording.faults if fault.time < outage.until_ns]
+    earlier_faults = [fault.row for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]
     if recording.info.is_stepwise and earlier_faults:
         text += f" after {earlier_faults[-1].name}"
 
