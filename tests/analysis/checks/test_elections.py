@@ -225,6 +225,12 @@ def test_tie_breaker_decides_between_halves(node, verdict):
     assert run.check("minority-silent").result == verdict
 
 
+def test_the_size_of_a_minority_counts_only_voters():
+    run = RecordingBuilder(nodes=5, members=("n1", "n2", "n3")).call("who-leads", 1100, 1150, node="n4")
+    run.fault(1000, 2000, groups=[["n1", "n4", "n5"], ["n2", "n3"]])
+    assert run.check("minority-silent").why.endswith("had no majority (1 of 3 voters).")
+
+
 def test_followers_reveal_a_second_leader():
     run = RecordingBuilder("n1 became_leader term=1; n2 leader_seen term=1 leader=n3")
     assert run.check("election-safety").result == "fail"

@@ -71,10 +71,14 @@ def _sent_ns(call: Call) -> int:
     return call.invoked.time
 
 
+def _voters(recording: Recording) -> set[str]:
+    return set(recording.info.members or recording.info.nodes)
+
+
 def _minority_sides(recording: Recording) -> Iterator[_Minority]:
     """Yield the sides of each partition that have fewer voters than the rest, or as many and no tie-breaker."""
     info = recording.info
-    voters = set(info.members or info.nodes)
+    voters = _voters(recording)
     for fault in fault_periods(recording, info.end_ns):
         # A lease from before the partition may be valid for `lingers` more seconds. Until then, a minority may serve.
         start_ns = fault.start_ns + round(info.lingers * NS_PER_S)
@@ -91,7 +95,9 @@ def _minority_sides(recording: Recording) -> Iterator[_Minority]:
 
 def _report_minority_answer(recording: Recording, call: Call, side: _Minority) -> CheckResult:
     request = call.invoked
-    size = f"{len(side.nodes)} of {len(recording.info.nodes)} nodes"
+    voters = _voters(recording)
+    noun = "nodes" if len(voters) == len(recording.info.nodes) else "voters"
+    size = f"{len(side.nodes & voters)} of {len(voters)} {noun}"
     sent = operation_evidence(request, f"{client_name(request)} sent {request.f} to {request.node}")
     return violated(
         f"{call.last.node} completed an operation although its side of the partition had no majority ({size}).",
