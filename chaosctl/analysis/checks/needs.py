@@ -61,6 +61,16 @@ class Reported:
         return untested_with_advice(recording, f"No node reported the event {quoted}.")
 
 
+class Reportable(Reported):
+    """A node would have reported these events. That is certain for a pattern; any other system must have reported one.
+
+    A check that passes because such events are absent needs this.
+    """
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        return None if recording.info.pattern else super().unmet_in(recording)
+
+
 class MessageLog:
     """The run kept the messages between the nodes."""
 

@@ -153,7 +153,7 @@ def test_in_a_simulation_a_running_node_answers_every_request(fault, is_simulate
 
 
 def test_an_answer_before_the_sync_fails_without_a_crash():
-    run = RecordingBuilder("@5 n1 voted term=1").call("write", 0, 10)
+    run = RecordingBuilder("@5 n1 voted term=1", pattern="raft").call("write", 0, 10)
     assert run.check("durable-answers").result == "pass"
     result = run.events("n1 answered_early answer=write_ok").check("durable-answers")
     assert result.result == "fail"

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, read_summary, value_text
-from chaosctl.analysis.checks.needs import Sent
+from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.storage import Discarded, Stored
 from chaosctl.analysis.history.events import events_of, incarnation_of, json_key
@@ -27,7 +27,7 @@ class DiscardedForGood:
     Replicas report their versions of each key (`stored`), and the writes that they discard (`discarded`).
     """
 
-    needs = (Sent(),)
+    needs = (Sent(), Reportable("stored", "discarded"))
 
     def judge(self, recording: Recording) -> CheckResult:
         violation = _find_revived_version(recording) or _find_revived_write(recording)

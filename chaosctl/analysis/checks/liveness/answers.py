@@ -11,7 +11,7 @@ from chaosctl.analysis.checks.liveness.ignored_requests import (
     ignored_without_faults,
     report_ignored_requests,
 )
-from chaosctl.analysis.checks.needs import Sent
+from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.history.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
 from chaosctl.analysis.history.event_types.storage import AnsweredEarly
 from chaosctl.analysis.history.events import events_of
@@ -56,7 +56,7 @@ class DurableAnswers:
     Otherwise, a crash could undo what the node has confirmed. The nodes report this themselves, even without a crash.
     """
 
-    needs = (Sent(),)
+    needs = (Sent(), Reportable("answered_early"))
 
     def judge(self, recording: Recording) -> CheckResult:
         if early := events_of(recording, AnsweredEarly):

@@ -14,7 +14,7 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import client_name, event_evidence, legs_text, operation_evidence
-from chaosctl.analysis.checks.needs import Sent
+from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.history.balances import legs_of, opening_balances, transfer_calls, uses_database_server
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
@@ -40,7 +40,7 @@ class RefusalsJustified:
     that were aborted for other causes, such as a locked account, do not count.
     """
 
-    needs = (Sent("transfer", "buy"),)
+    needs = (Sent("transfer", "buy"), Reportable("decided"))
 
     def judge(self, recording: Recording) -> CheckResult:
         refusals = [event for event in events_of(recording, Decided) if event.cause == "business-refusal"]
