@@ -10,14 +10,18 @@ from tests.analysis.checks.recording_builder import RecordingBuilder
 
 
 def parse_queue_history(text: str) -> RecordingBuilder:
-    """Parse consecutive operations: `+1` enqueues, `-1` dequeues, `-` finds nothing, and `?` means no answer."""
+    """Parse consecutive operations: `+1` enqueues, `-1` dequeues, `-` finds nothing, and `?` means no answer.
+
+    `+1!` is refused.
+    """
     run = RecordingBuilder()
     for word in text.split():
-        digits = word.strip("+-?")
+        digits = word.strip("+-?!")
         number = int(digits) if digits else None
         is_answered = not word.endswith("?")
         if word.startswith("+"):
-            run.then("enqueue", is_answered=is_answered, value=number, result=number)
+            outcome = "fail:abort" if word.endswith("!") else "ok"
+            run.then("enqueue", outcome, is_answered=is_answered, value=number, result=number)
         else:
             run.then("dequeue", "ok" if digits else "fail:empty", is_answered=is_answered, result=number)
     return run
@@ -31,6 +35,7 @@ def parse_queue_history(text: str) -> RecordingBuilder:
         ("+1 +2 -2 -1", "pass", "fail"),  # Out of order.
         ("+1 -1 -1", "pass", "fail"),  # Delivered twice.
         ("+1 +1 -1 -1", "pass", "pass"),  # Sent twice.
+        ("+1! +1 -1 -1", "pass", "fail"),  # The refused enqueue explains no second delivery.
         ("+1 -1 -7", "fail", "fail"),  # No client sent 7.
         ("+1? -1 -", "pass", "pass"),
         ("+1? +2 -2 -", "pass", "pass"),  # It was not acknowledged.

@@ -292,7 +292,7 @@ def _find_duplicates(queue: _QueueHistory) -> list[list[Call]]:
     """Return the dequeues of each message that came out more often than it was sent."""
     repeated = []
     for message, dequeues in queue.received.items():
-        times_sent = len(queue.sent.get(message, ()))
+        times_sent = sum(call.outcome != "fail" for call in queue.sent.get(message, ()))
         if len(dequeues) > max(1, times_sent):  # An initial message comes out once without being sent.
             repeated.append(dequeues)
     return repeated
