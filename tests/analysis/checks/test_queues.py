@@ -60,6 +60,11 @@ def test_a_drain_receives_all_that_is_left():
     assert parse_queue_history("+1 +2").then("drain", result=[2]).check("total-queue").result == "fail"
 
 
+def test_an_unanswered_drain_may_have_taken_all_that_was_left():
+    run = parse_queue_history("+1 +2 +3 -1").then("drain", "info").then("drain", result=[])
+    assert run.check("total-queue").result == "unknown"
+
+
 def test_a_queue_that_fails_says_how_many_messages_it_lost():
     result = parse_queue_history("+1 +2 +3 -1 -").check("total-queue")
     assert result.why == "2 of 3 acknowledged messages never came out of the queue."

@@ -103,6 +103,8 @@ class _QueueHistory:
     """The dequeues that found the queue empty."""
     unanswered_dequeue_count: int = 0
     """Each unanswered dequeue may have taken a message that no client saw."""
+    has_unanswered_drain: bool = False
+    """An unanswered drain may have taken any number of them."""
 
     @property
     def missing(self) -> list[Call]:
@@ -123,6 +125,11 @@ class _QueueHistory:
         """
         last_empty_row = max((call.invoked.index for call in self.empty_dequeues), default=-1)
         return [call for call in self.missing if call.last.index < last_empty_row]
+
+    @property
+    def has_lost_messages(self) -> bool:
+        """Whether it lacks more messages than its unanswered dequeues can have taken."""
+        return not self.has_unanswered_drain and len(self.missing_from_empty_queue) > self.unanswered_dequeue_count
 
 
 class _Delivery(NamedTuple):
@@ -152,10 +159,7 @@ class _Tally:
 
         self.duplicates = [dequeues for queue in self.queues for dequeues in _find_duplicates(queue)]
         self.reorderings = [reordering for queue in self.queues for reordering in _find_reorderings(queue)]
-        self.lossy_queues = [
-            queue for queue in self.queues if len(queue.missing_from_empty_queue) > queue.unanswered_dequeue_count
-        ]
-        """Queues that lack more messages than their unanswered dequeues can have taken."""
+        self.lossy_queues = [queue for queue in self.queues if queue.has_lost_messages]
 
         self.lost_count = sum(len(queue.missing_from_empty_queue) for queue in self.lossy_queues)
         self.acknowledged_count = len(successful_calls(recording, "enqueue"))
@@ -231,6 +235,7 @@ def _record_dequeue(queue: _QueueHistory, call: Call, messages: list[object]) ->
         queue.received[hashable(message)].append(call)
     if call.outcome == "info":
         queue.unanswered_dequeue_count += 1
+        queue.has_unanswered_drain |= call.invoked.f == "drain"
     elif _shows_empty_queue(call, messages):
         queue.empty_dequeues.append(call)
 
