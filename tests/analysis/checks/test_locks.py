@@ -18,6 +18,7 @@ def parse_lock_history(text: str, **options) -> RecordingBuilder:
     a!20      a releases the lock at 20 ms
     a!20?     the release gets no answer
     a!20-     the release is refused: the service says that a does not hold the lock
+    a!20x     the service aborts the release, which says nothing about the lock
     """
     run = RecordingBuilder(workload_options=options)
     for word in text.split():
@@ -37,11 +38,12 @@ def add_acquire(run: RecordingBuilder, word: str) -> None:
 
 
 def add_release(run: RecordingBuilder, word: str) -> None:
-    owner, time = word.rstrip("?-").split("!")
+    owner, time = word.rstrip("?-x").split("!")
     begin_ms = int(time)
     end_ms = None if word.endswith("?") else begin_ms + 1
-    outcome = REFUSED if word.endswith("-") else "ok"
-    run.call("release", begin_ms, end_ms, outcome, value={"owner": owner}, result={"owner": owner})
+    outcome = {"-": REFUSED, "x": "fail:abort"}.get(word[-1], "ok")
+    value = {"owner": owner}
+    run.call("release", begin_ms, end_ms, outcome, value=value, result=value, refused=outcome == REFUSED)
 
 
 @pytest.mark.parametrize(
@@ -55,6 +57,7 @@ def add_release(run: RecordingBuilder, word: str) -> None:
         ("a:0-5 b:60-65 a!70", {"lease": 0.05}, "pass"),  # The lease of a ended after 50 ms.
         ("a:0-5 b:40-45 a!70", {"lease": 0.05}, "fail"),
         ("a:0-5 a!20- b:21-25", {}, "fail"),  # The service forgot that a held the lock.
+        ("a:0-5 a!20x a!30 b:31-35", {}, "pass"),
         ("a:0-5 a!20? a!30- b:31-35", {}, "pass"),
         ("a:0-5 a!60- b:61-65", {"lease": 0.05}, "pass"),
         ("a:0-5 a!20", {}, "unknown"),
@@ -91,11 +94,11 @@ def test_fencing_tokens_grow_with_each_owner(text, verdict):
     ],
 )
 def test_a_free_lock_must_be_granted(text, verdict):
-    run = parse_lock_history(text).call("acquire", 30, 40, REFUSED, value={"owner": "z"})
+    run = parse_lock_history(text).call("acquire", 30, 40, REFUSED, value={"owner": "z"}, refused=True)
     assert run.check("free-lock-granted").result == verdict
 
 
 def test_a_request_without_an_answer_may_hold_the_lock_for_ever():
     run = parse_lock_history("a:0-5 a!20").call("acquire", 21, None, value={"owner": "b"})
-    run.call("acquire", 30, 40, REFUSED, value={"owner": "z"})
+    run.call("acquire", 30, 40, REFUSED, value={"owner": "z"}, refused=True)
     assert run.check("free-lock-granted").result == "pass"

@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.evidence import operation_evidence
 from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME, ORDINARY_REFUSALS
+from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 from chaosctl.support.units import NS_PER_S
@@ -72,7 +72,7 @@ class FreeLockGranted:
         for call, next_call in zip_longest(acquires, acquires[1:]):
             if call.outcome != "fail":
                 holder = call
-            elif call.error in ORDINARY_REFUSALS:  # The service said no, as opposed to being unavailable.
+            elif call.last.refused:  # The service said no, as opposed to being unavailable.
                 refusal_count += 1
                 overlaps_next = next_call is not None and next_call.invoked.time <= call.last.time
                 if holder and busy_until_ns < call.invoked.time and not overlaps_next:
@@ -131,7 +131,7 @@ def _first_releases(recording: Recording) -> dict[str, Call]:
     """
     releases: dict[str, Call] = {}
     for call in calls_of(recording, "release"):
-        if call.outcome != "fail" or call.error in ORDINARY_REFUSALS:
+        if call.outcome != "fail" or call.last.refused:
             releases.setdefault(_owner(call), call)
     return releases
 
