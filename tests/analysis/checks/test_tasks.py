@@ -11,6 +11,8 @@ import pytest
 
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
+BUSY_AT_345_MS = "!runner machine_busy process=n2 delay_ns=20e6 timeout_ns=10e6 delays=[[345e6,20e6]]"
+
 
 def task_run(events: str = "", answers: str = "", audits: str = "", **info_fields) -> RecordingBuilder:
     """Parse answers and final audits, each separated by spaces. Task requests start at 100 ms, 200 ms and so on.
@@ -104,6 +106,8 @@ def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
         ("@300 n2 serving epoch=2 done=3", "1:n3/1.1 2:n3/1.1", "pass"),  # Done, and not answered yet.
         ("@300 n2 serving epoch=2 done=1", "1:n3/1.1 2:n3/1.1", "fail"),
         ("@300 n2 serving epoch=2 done=1", "1:n3/1.1 1:n3/1.1", "pass"),  # One task, submitted twice.
+        # Only the answer to task 2, at 350 ms, is in question. The machine may have delayed the event until after it.
+        (f"{BUSY_AT_345_MS}; @360 n2 serving epoch=2 done=1", "1:n3/1.1 1:n3/1.1 2:n3/1.1", "unknown"),
         ("@300 n2 serving epoch=2 done=1", "1:n3/1.1 2", "pass"),  # Task 2 was not acknowledged.
         ("", "1:n3/1.1", "unknown"),
     ],

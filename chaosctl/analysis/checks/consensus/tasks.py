@@ -179,7 +179,7 @@ class RecoveryPoint:
             # The time of an event is when the runner read it. On a busy machine, that may be after answers that really
             # came later. The leader's count covers the first `done` answers, so the next one is the first in question.
             # If the machine lost all the time between that answer and the event, their order is uncertain.
-            first_unknown_ns = earlier[leader.done].time
+            first_unknown_ns = answered_ns[leader.done]
             may_be_late = time_lost_ns(recording, first_unknown_ns, leader.time) >= leader.time - first_unknown_ns
             return suspected_on_busy_machine(finding, recording) if may_be_late else finding
         return passed("Every new leader knew all answered tasks.", served=len(leaders))
