@@ -126,6 +126,11 @@ def test_every_counter_read_is_checked(text, expected):
     assert parse_operations(text).check("counter-sums").result == expected
 
 
+def test_an_impossible_read_of_a_counter_names_its_node_and_the_bounds():
+    why = parse_operations("add 2; n1 4").check("counter-sums").why
+    assert why == "n1 returned 4, but the adds sent by then allow only 0 to 2."
+
+
 def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
     unanswered = "; ".join(f"add {1 << number} info:net-timeout" for number in range(20))
     run = parse_operations(f"add 1; {unanswered}; final n1 7; final n2 7")

@@ -75,7 +75,7 @@ def _find_read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) 
         # Python would compare a JSON `true` as 1, but it is no value of a counter.
         if isinstance(read.result, bool) or not low <= read.result <= high:
             answer = value_text(read.result)
-            why = f"a read shows {answer}, and by then all adds made between {low} and {high}"
+            why = f"{responder_name(read)} returned {answer}, but the adds sent by then allow only {low} to {high}."
             return violated(why, operation_evidence(read.last, f"{responder_name(read)} answered {answer}"))
     return None
 
