@@ -40,7 +40,7 @@ def judge(
 
     Checks that `expect` names are judged whether `check_names` has them or not.
     """
-    checks = _run_checks(recording, expect, check_names)
+    checks = _judge_checks(recording, expect, check_names)
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)
     doubts = _coverage_reasons(recording)  # Why the run may have tested nothing.
     if not checks and not thresholds:
@@ -88,14 +88,14 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
     `model` is the data type, such as a register, for checks that need one. By default they infer it from the history.
     """
     with garbage_collector.paused():
-        result = _run_check(name, recording, model)
+        result = _judge_without_time_advice(name, recording, model)
     return with_time_advice(result, result.more_time_s)
 
 
 # Running the checks.
 
 
-def _run_checks(recording: Recording, expect: ExpectTable, check_names: Sequence[str]) -> dict[str, CheckResult]:
+def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequence[str]) -> dict[str, CheckResult]:
     """Return the result of each check.
 
     If the run was too short for several checks, they all advise the longest time that any of them needs. The user then
@@ -106,15 +106,16 @@ def _run_checks(recording: Recording, expect: ExpectTable, check_names: Sequence
     with garbage_collector.paused():
         for number, name in enumerate(names, 1):
             with progress.step(f"Checking {name} ({number} of {len(names)})"):
-                checks[name] = _run_check(name, recording, must_fail=name in expect.violates)
+                checks[name] = _judge_without_time_advice(name, recording)
+            if name in expect.violates:
+                checks[name] = _doubt_pass_if_disturbed(checks[name], recording)
             if name not in expect.checks:  # The pattern or the workload has chosen it, so there is nothing to remove.
                 checks[name] = replace(checks[name], why=checks[name].why.removesuffix(f" {REMOVE_CHECK_ADVICE}"))
     enough_for_all_s = time_needed_s(checks.values())
     return {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
 
 
-def _run_check(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
-    """Run one check. `must_fail` is set if the experiment expects this check to fail."""
+def _judge_without_time_advice(name: str, recording: Recording, model: Model | None = None) -> CheckResult:
     check = load_check(name, model)
     for need in check.needs:
         if unknown := need.unmet_in(recording):
@@ -131,13 +132,14 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
     # If the check misses something that may still happen, it fails only if the system had enough time.
     result = decide_overdue(result, recording)
     result = replace(result, rank=getattr(check, "rank", Rank.PROTOCOL))
-    result = with_blamed_fault(result, recording)
+    return with_blamed_fault(result, recording)
 
-    if must_fail and result.result is Verdict.PASS:
-        # A planted bug may show only if events happen in an exact order, and a busy machine can change that order.
-        busy = describe_busy_machine(recording)
-        if busy and describe_disturbance(recording):
-            return replace(untested(busy, Evidence(result.why)), disturbance=busy)
+
+def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:
+    """A planted bug may show only if events happen in an exact order, and a busy machine can change that order."""
+    busy = describe_busy_machine(recording)
+    if result.result is Verdict.PASS and busy and describe_disturbance(recording):
+        return replace(untested(busy, Evidence(result.why)), disturbance=busy)
     return result
 
 
