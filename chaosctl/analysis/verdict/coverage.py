@@ -205,10 +205,8 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
-    if events_of(
-        recording, TrialEnded, ScenarioLearned
-    ):  # The scenario has passed without a fault, so it expects its refusals.
-        return
+    if events_of(recording, TrialEnded, ScenarioLearned):
+        return  # The scenario has passed without a fault, so it expects its refusals.
     calls = calls_of(recording)
     sent = {call.invoked.f for call in calls}
     succeeded = {call.invoked.f for call in calls if call.outcome == "ok"}
@@ -238,12 +236,12 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
 def _delays_may_explain_gaps(recording: Recording) -> bool:
     """Return whether a busy machine could explain a gap in coverage.
 
-    The faults of a pattern are so short that a delay can make them miss their target. In a user's system, a delay
-    explains only operations that timed out or were never sent. It does not explain why a node refused one.
+    If chaosctl knows the timeouts of the system, every delay that it recorded can have changed the run. Otherwise a
+    delay explains only operations that timed out or were never sent. It does not explain why a node refused one.
     """
     if not recording.complete:
         return False  # The interrupt is the better explanation.
-    if recording.info.pattern or not recording.operations:
+    if recording.info.knows_timeouts or not recording.operations:
         return True
     return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
 
