@@ -122,6 +122,11 @@ def caller_name(call: Call) -> str:
     return client_name(call.invoked)
 
 
+def responder_name(call: Call) -> str:
+    """Return the node that answered, or the client if the history names no nodes."""
+    return call.last.node or caller_name(call)
+
+
 def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True) -> str:
     """Return a successful or unanswered call as a sentence: "c5 wrote 42 to key 1 through n5".
 

@@ -17,8 +17,8 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.checks.check import overdue_in_final_read
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
+from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.business import (

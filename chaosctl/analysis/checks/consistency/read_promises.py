@@ -17,8 +17,8 @@ from collections.abc import Hashable, Iterator
 from dataclasses import replace
 from typing import ClassVar
 
-from chaosctl.analysis.checks.check import overdue_in_final_read
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.linearizability.linearizable import Linearizable
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls

@@ -32,7 +32,6 @@ from typing import ClassVar, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.checks.check import overdue_in_final_read
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
     client_name,
@@ -42,6 +41,7 @@ from chaosctl.analysis.checks.evidence import (
     timed_evidence,
     value_text,
 )
+from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.storage import HandedBack, Replaced

@@ -12,15 +12,14 @@ from bisect import bisect_right
 from itertools import accumulate
 from typing import ClassVar
 
-from chaosctl.analysis.checks.check import (
+from chaosctl.analysis.checks.evidence import operation_evidence, responder_name, value_text
+from chaosctl.analysis.checks.final_reads import (
     WHY_NO_FINAL_READ,
     final_reads_of,
     overdue_in_final_read,
-    responder_name,
     unread_nodes,
     why_unread,
 )
-from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording

@@ -12,15 +12,14 @@ unknown elements. It also measures for how long reads were stale.
 from collections.abc import Hashable, Iterable
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.checks.check import (
+from chaosctl.analysis.checks.evidence import count_text, operation_evidence, responder_name, timed_evidence, value_text
+from chaosctl.analysis.checks.final_reads import (
     WHY_NO_FINAL_READ,
     final_reads_of,
     overdue_in_final_read,
-    responder_name,
     unread_nodes,
     why_unread,
 )
-from chaosctl.analysis.checks.evidence import count_text, operation_evidence, timed_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key

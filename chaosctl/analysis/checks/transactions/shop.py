@@ -28,8 +28,8 @@ from collections.abc import Iterator
 from itertools import product
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.checks.check import overdue_in_final_read
 from chaosctl.analysis.checks.evidence import count_text, event_evidence, operation_evidence
+from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.balances import StockLevel, had_level, stock_levels
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls

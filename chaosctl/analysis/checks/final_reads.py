@@ -1,0 +1,61 @@
+"""Which reads count as final, and how certain a finding about one is.
+
+The final reads of a set or a counter must show all acknowledged updates. A node that answers no final read is *unread*.
+It may be down and have the only copy of an update that it acknowledged, so the checks do not require that update on
+other nodes.
+
+A history that another tool recorded may neither list its nodes nor mark final reads.
+"""
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.result import CheckResult, overdue
+
+WHY_NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
+
+
+def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, finding: CheckResult) -> CheckResult:
+    """Turn a finding about a final read into `overdue`: the update that it lacks may still be on its way.
+
+    `since_ns` is when the update was made. `verdict.liveness` later fails the check if the update had enough time to
+    reach all replicas before the read. Otherwise it tells the user which period to extend.
+    """
+    info = recording.info
+    # An update may be acknowledged after the read began. Then it had no time to spread, and not a negative time.
+    waiting_since_ns = min(since_ns, read.invoked.time)
+    # For a time after `end_ns`, the advice is to extend `settle` and not `grace`. That is the right advice for a final
+    # read, which needs time without new writes, so the time must be at least 1 ns after `end_ns`.
+    last_missing_ns = max(read.invoked.time, info.end_ns + 1)
+    return overdue(
+        finding.why,
+        *finding.evidence,
+        since_ns=waiting_since_ns,
+        waits_for=info.nodes,
+        needs_ns=info.settle_needed_ns,
+        until_ns=last_missing_ns,
+        **finding.counts,
+    )
+
+
+def final_reads_of(recording: Recording, adds: list[Call], reads: list[Call]) -> list[Call]:
+    """Return each node's last final read. In an imported history, every read after the last add is final."""
+    marks_final_reads = bool(recording.info.nodes) or any(row.final for row in recording.operations)
+    if marks_final_reads:
+        finals = [read for read in reads if read.invoked.final]
+    else:
+        last_add_row = max(add.last.index for add in adds)
+        finals = [read for read in reads if read.invoked.index > last_add_row]
+    last_by_node = {read.last.node: read for read in finals}
+    return list(last_by_node.values())
+
+
+def unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:
+    """Return the nodes that were asked for a final read and answered none. If no node was asked, all should answer."""
+    asked_nodes = {row.node for row in recording.operations if row.final}
+    expected_nodes = asked_nodes or set(recording.info.nodes)
+    return expected_nodes - {read.last.node for read in finals}
+
+
+def why_unread(unread: set[str]) -> str:
+    """Return the reason of a result that is unknown because of these nodes."""
+    return f"{', '.join(sorted(unread))} answered no final read."
