@@ -111,7 +111,7 @@ CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
     },
     "eventual": {
         "convergence": "chaosctl.analysis.checks.consistency.replicas:Convergence",
-        "hints-delivered": "chaosctl.analysis.checks.consistency.replicas:HintsDelivered",
+        "hints-delivered": "chaosctl.analysis.checks.consistency.hints:HintsDelivered",
     },
     "leader-workers": {
         "no-task-lost": "chaosctl.analysis.checks.consensus.tasks:NoTaskLost",

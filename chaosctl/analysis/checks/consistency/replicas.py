@@ -1,6 +1,6 @@
 """Checks for eventually consistent stores: replicas converge, keep acknowledged updates, and revive nothing.
 
-Three use the final reads of every key on every node. An update that such a read lacks may still be on its way. So most
+They use the final reads of every key on every node. An update that such a read lacks may still be on its way. So most
 findings are *overdue*: they fail only if the replicas had enough time to catch up.
 
 Operations have values of the form [key, value]. For example, after the acknowledged operations add 1, add 2 and
@@ -14,23 +14,11 @@ Convergence is the liveness property in P. Bailis and A. Ghodsi, "Eventual Consi
 CRDTs (M. Shapiro et al., 2011), and in registers that keep concurrent values side by side as *siblings* (G. DeCandia et
 al., "Dynamo", 2007, section 4.4). A last-writer-wins register does not promise that; the metric `lost-writes` counts
 its losses.
-
-`hints-delivered` tests hinted handoff (Dynamo, section 4.6). If a replica does not answer, another node keeps the write
-for it. That write is a *hint*, and the replica is its *home*. Once the home is back, the *handoff* delivers the hint:
-
-    n1 sends n3 a hint for n2, which is down
-    n3 confirms it, and the write counts towards the quorum
-    n2 restarts, and n3 must hand the write over
-
-Replicas also repair each other in the background, so clients may never notice a lost hint. This check therefore ignores
-what clients read. It takes the hints from the message log, and the handoffs from the events that nodes report.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
-
-import msgspec
 
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
@@ -38,24 +26,17 @@ from chaosctl.analysis.checks.evidence import (
     operation_evidence,
     read_summary,
     read_text,
-    timed_evidence,
     value_text,
 )
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
-from chaosctl.analysis.checks.needs import CompleteRun, MessageLog, Sent, Succeeded
+from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
-from chaosctl.analysis.history.event_types.storage import HandedBack, Replaced
+from chaosctl.analysis.history.event_types.storage import Replaced
 from chaosctl.analysis.history.events import events_of, json_key, was_emitted
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import MessageRow
 from chaosctl.analysis.history.registers import encoded_siblings, final_values, surviving_writes
-from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, overdue, passed, violated
-from chaosctl.support.units import NS_PER_S
-
-HANDOFF_MARGIN = 1.5
-"""A safety factor on the time that a handoff needs according to the retry interval and the timeouts."""
+from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, passed, violated
 
 
 class Convergence:
@@ -137,36 +118,6 @@ class NoResurrection:
                     finding = _report_resurrection(removal, read, element)
                     return overdue_in_final_read(recording, read, removal.last.time, finding)
         return passed("No removed element came back.", removals=len(removals))
-
-
-class HintsDelivered:
-    """After the grace period, every write that a node kept for a silent replica has reached it."""
-
-    needs = (MessageLog(), CompleteRun())
-
-    def judge(self, recording: Recording) -> CheckResult:
-        handoffs = events_of(recording, HandedBack)
-        # When each node last handed a key over to its home.
-        delivered_ns = {(event.node, event.home, str(event.key)): event.time for event in handoffs}
-        # A hint from the last moments of the run need not have been delivered yet.
-        settled_ns = settled_by_ns(recording)
-        hints = [hint for hint in _confirmed_hints(recording) if hint.time <= settled_ns]
-
-        for hint in hints:
-            body = msgspec.json.decode(hint.body)
-            node = hint.dest
-            home = body["home"]
-            key = str(body["key"]).removeprefix("key/")  # Messages name key "x" as "key/x", but events as "x".
-            last_delivery_ns = delivered_ns.get((node, home, key))
-            if last_delivery_ns is None or last_delivery_ns < hint.time:
-                return overdue(
-                    f"{node} confirmed that it keeps a write of key {key} for {home}, but never delivered it.",
-                    timed_evidence(f"{node} received the write", hint.time, messages=(hint.id,)),
-                    since_ns=hint.time,
-                    waits_for=(node, home),
-                    needs_ns=_handoff_ns(recording),
-                )
-        return passed("Every write that a node kept for another one was delivered.", hints=len(hints))
 
 
 # Replicas that differ, or agree on a wrong value.
@@ -300,28 +251,3 @@ def _last_updates_ns(calls: list[Call]) -> dict[bytes, int]:
     """Return when a client last asked to change each key. Replicas need time from then on to become equal."""
     updates = (call.invoked for call in calls if call.invoked.f != "read" and isinstance(call.invoked.value, list))
     return {json_key(row.value[0]): row.time for row in updates}
-
-
-# Hints.
-
-
-def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:
-    """Yield the `hint` messages that their receiver answered, and so must have on disk."""
-    hints: dict[tuple[str, int | None], MessageRow] = {}  # By sender and `msg_id`, which an answer refers to.
-    for row in recording.messages():
-        if row.status == "sent" and row.type == "hint":
-            hints[row.process, row.msg_id] = row
-        elif row.status == "sent" and row.type == "hint_ok" and (row.dest, row.in_reply_to) in hints:
-            yield hints.pop((row.dest, row.in_reply_to))
-
-
-def _handoff_ns(recording: Recording) -> int:
-    """Return how long the delivery of a hint may take.
-
-    A node pauses for `handoff_retry`, and then tries the homes of its hints one after another. Each home that does not
-    answer costs it a `request_timeout`, and in the worst case this hint's home comes last.
-    """
-    options = recording.info.options
-    nodes = recording.info.nodes
-    seconds: float = options.get("handoff_retry", 0) + len(nodes) * options.get("request_timeout", 0)
-    return round(HANDOFF_MARGIN * seconds * NS_PER_S)

@@ -1,0 +1,81 @@
+"""The check `hints-delivered`, for hinted handoff (G. DeCandia et al., "Dynamo", 2007, section 4.6).
+
+If a replica does not answer, another node keeps the write for it. That write is a *hint*, and the replica is its
+*home*. Once the home is back, the *handoff* delivers the hint:
+
+    n1 sends n3 a hint for n2, which is down
+    n3 confirms it, and the write counts towards the quorum
+    n2 restarts, and n3 must hand the write over
+
+Replicas also repair each other in the background, so clients may never notice a lost hint. This check therefore ignores
+what clients read. It takes the hints from the message log, and the handoffs from the events that nodes report.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
+from chaosctl.analysis.history.event_types.storage import HandedBack
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import MessageRow
+from chaosctl.analysis.history.transactions import settled_by_ns
+from chaosctl.analysis.verdict.result import CheckResult, overdue, passed
+from chaosctl.support.units import NS_PER_S
+
+HANDOFF_MARGIN = 1.5
+"""A safety factor on the time that a handoff needs according to the retry interval and the timeouts."""
+
+
+class HintsDelivered:
+    """After the grace period, every write that a node kept for a silent replica has reached it."""
+
+    needs = (MessageLog(), CompleteRun())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        handoffs = events_of(recording, HandedBack)
+        # When each node last handed a key over to its home.
+        delivered_ns = {(event.node, event.home, str(event.key)): event.time for event in handoffs}
+        # A hint from the last moments of the run need not have been delivered yet.
+        settled_ns = settled_by_ns(recording)
+        hints = [hint for hint in _confirmed_hints(recording) if hint.time <= settled_ns]
+
+        for hint in hints:
+            body = msgspec.json.decode(hint.body)
+            node = hint.dest
+            home = body["home"]
+            key = str(body["key"]).removeprefix("key/")  # Messages name key "x" as "key/x", but events as "x".
+            last_delivery_ns = delivered_ns.get((node, home, key))
+            if last_delivery_ns is None or last_delivery_ns < hint.time:
+                return overdue(
+                    f"{node} confirmed that it keeps a write of key {key} for {home}, but never delivered it.",
+                    timed_evidence(f"{node} received the write", hint.time, messages=(hint.id,)),
+                    since_ns=hint.time,
+                    waits_for=(node, home),
+                    needs_ns=_handoff_ns(recording),
+                )
+        return passed("Every write that a node kept for another one was delivered.", hints=len(hints))
+
+
+def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:
+    """Yield the `hint` messages that their receiver answered, and so must have on disk."""
+    hints: dict[tuple[str, int | None], MessageRow] = {}  # By sender and `msg_id`, which an answer refers to.
+    for row in recording.messages():
+        if row.status == "sent" and row.type == "hint":
+            hints[row.process, row.msg_id] = row
+        elif row.status == "sent" and row.type == "hint_ok" and (row.dest, row.in_reply_to) in hints:
+            yield hints.pop((row.dest, row.in_reply_to))
+
+
+def _handoff_ns(recording: Recording) -> int:
+    """Return how long the delivery of a hint may take.
+
+    A node pauses for `handoff_retry`, and then tries the homes of its hints one after another. Each home that does not
+    answer costs it a `request_timeout`, and in the worst case this hint's home comes last.
+    """
+    options = recording.info.options
+    nodes = recording.info.nodes
+    seconds: float = options.get("handoff_retry", 0) + len(nodes) * options.get("request_timeout", 0)
+    return round(HANDOFF_MARGIN * seconds * NS_PER_S)
