@@ -88,7 +88,7 @@ def describe_disturbance(recording: Recording) -> str | None:
         event.timeout_key or event.delay_ns > MAX_BRIEF_DELAY_NS for event in events_of(recording, MachineBusy)
     )
     stall = describe_busy_machine(recording) if has_stalled else None
-    return describe_missed_rate(recording) or stall or describe_late_messages(recording)
+    return _describe_missed_rate(recording) or stall or _describe_late_messages(recording)
 
 
 def describe_busy_machine(recording: Recording) -> str | None:
@@ -107,7 +107,19 @@ def describe_busy_machine(recording: Recording) -> str | None:
     return _busy_text(recording, f"{process} waited {event.delay_ns / NS_PER_MS:.0f} ms, {comparison}")
 
 
-def describe_missed_rate(recording: Recording) -> str | None:
+def slowdown_needed(recording: Recording) -> float:
+    """Return the slowdown that makes the measured delays harmless; 0 if there were none, or none helps."""
+    delays: list[MessagesLate | MachineBusy] = events_of(recording, MessagesLate, MachineBusy)
+    return max((event.slowdown_needed for event in delays), default=0)
+
+
+def slowdown_advised(recording: Recording) -> float:
+    """Return the slowdown to suggest to the user; 0 if none up to MAX_ADVISED_SLOWDOWN would help."""
+    needed = slowdown_needed(recording)
+    return needed if needed <= MAX_ADVISED_SLOWDOWN else 0
+
+
+def _describe_missed_rate(recording: Recording) -> str | None:
     """Describe how late chaosctl sent operations, with advice. Return None if it kept the rate."""
     events = events_of(recording, RateNotKept)
     if not events:
@@ -119,25 +131,13 @@ def describe_missed_rate(recording: Recording) -> str | None:
     )
 
 
-def describe_late_messages(recording: Recording) -> str | None:
+def _describe_late_messages(recording: Recording) -> str | None:
     """Return by how much the machine delayed all messages, and what to do about it; None if it hardly did."""
     events = events_of(recording, MessagesLate)
     if not events:
         return None
     event = events[0]
     return _busy_text(recording, f"it delayed each message by {event.mean_ns / NS_PER_MS:.1f} ms on average")
-
-
-def slowdown_needed(recording: Recording) -> float:
-    """Return the slowdown that makes the measured delays harmless; 0 if there were none, or none helps."""
-    delays: list[MessagesLate | MachineBusy] = events_of(recording, MessagesLate, MachineBusy)
-    return max((event.slowdown_needed for event in delays), default=0)
-
-
-def slowdown_advised(recording: Recording) -> float:
-    """Return the slowdown to suggest to the user; 0 if none up to MAX_ADVISED_SLOWDOWN would help."""
-    needed = slowdown_needed(recording)
-    return needed if needed <= MAX_ADVISED_SLOWDOWN else 0
 
 
 def _busy_text(recording: Recording, symptom: str) -> str:

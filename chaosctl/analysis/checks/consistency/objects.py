@@ -135,6 +135,11 @@ def split_by_key(recording: Recording, model: Model) -> dict[ObjectKey, Recordin
     return recordings
 
 
+def _without_key(row: Operation) -> Operation:
+    """Return a row with its bare value. A completion that does not repeat `[key, value]` gets the value None."""
+    return replace(row, value=row.value[1] if is_key_value_pair(row.value) else None)
+
+
 # Which model describes a history.
 
 
@@ -152,6 +157,25 @@ def fits_model(model: Model, calls: Sequence[Call]) -> bool:
     """Return whether all arguments and results have a form that the model accepts."""
     layout = _layout_of(calls, model)
     return all(_call_fits(model, call, layout) for call in calls)
+
+
+def _call_fits(model: Model, call: Call, layout: _Layout) -> bool:
+    """Return whether the model accepts the value of a call: the result of a read, or the argument of a write."""
+    f = call.invoked.f
+    # `objects_of` groups transactions by the registers in their arguments. It does so even for those that failed.
+    if layout is _Layout.TRANSACTIONS and not model.accepts("txn", call.invoked.value):
+        return False
+
+    if f not in model.result_operations:
+        value = call.invoked.value
+    elif call.outcome == "ok":
+        value = call.result
+    else:
+        return True  # There is no result that could have the wrong form.
+
+    if layout is _Layout.KEYED:
+        return is_key_value_pair(value) and model.accepts(f, value[1])
+    return model.accepts(f, value)
 
 
 # The state in which each object starts.
@@ -172,36 +196,12 @@ def initial_models(objects: Objects, model: Model, info: RunInfo) -> dict[Object
     return models
 
 
-def _without_key(row: Operation) -> Operation:
-    """Return a row with its bare value. A completion that does not repeat `[key, value]` gets the value None."""
-    return replace(row, value=row.value[1] if is_key_value_pair(row.value) else None)
-
-
 # Transactions: registers that are used together form one object.
 
 
 def _registers_of(transaction: Call) -> list[Any]:
     """Return the keys that a transaction uses. Its argument is a list of ["r" or "w", key, value]."""
     return [part[1] for part in transaction.invoked.value or ()]
-
-
-def _call_fits(model: Model, call: Call, layout: _Layout) -> bool:
-    """Return whether the model accepts the value of a call: the result of a read, or the argument of a write."""
-    f = call.invoked.f
-    # `objects_of` groups transactions by the registers in their arguments. It does so even for those that failed.
-    if layout is _Layout.TRANSACTIONS and not model.accepts("txn", call.invoked.value):
-        return False
-
-    if f not in model.result_operations:
-        value = call.invoked.value
-    elif call.outcome == "ok":
-        value = call.result
-    else:
-        return True  # There is no result that could have the wrong form.
-
-    if layout is _Layout.KEYED:
-        return is_key_value_pair(value) and model.accepts(f, value[1])
-    return model.accepts(f, value)
 
 
 def _register_group_names(transactions: Sequence[Call]) -> list[str]:

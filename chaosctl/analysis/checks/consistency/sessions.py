@@ -81,7 +81,7 @@ class SessionGuarantee:
     def judge(self, recording: Recording) -> CheckResult:
         if self._model is not None and not isinstance(self._model, Register | KeyValue):
             return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
-        history = session_history(recording, self._model or Register())
+        history = _session_history(recording, self._model or Register())
 
         read_count = 0
         for violation in self.judge_reads(history.sessions):
@@ -265,7 +265,7 @@ def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> CheckRes
         return None
     evidence = []
     for call in (*witnesses, read.call):
-        key, _value = split_key(call.invoked.value, keyed=read.key is not None)
+        key, _value = _split_key(call.invoked.value, keyed=read.key is not None)
         evidence.append(operation_evidence(call.last, call_text(call, key)))
     return violated(f"{call_text(read.call, read.key)}, {complaint}.", *evidence)
 
@@ -277,7 +277,7 @@ _Versions = dict[tuple[Hashable, Hashable], Version | None]
 """The version of each written (key, value), or None if it was written more than once."""
 
 
-class SessionHistory(NamedTuple):
+class _SessionHistory(NamedTuple):
     """The session of each process."""
 
     sessions: list[Session]
@@ -285,7 +285,7 @@ class SessionHistory(NamedTuple):
     """How many successful calls are left out, because their value has no unique write."""
 
 
-def session_history(recording: Recording, model: Model) -> SessionHistory:
+def _session_history(recording: Recording, model: Model) -> _SessionHistory:
     """Group the successful reads and writes by process. `model` gives the initial value if the run declares none.
 
     A read shows only a value, so the value must identify its write:
@@ -311,7 +311,7 @@ def session_history(recording: Recording, model: Model) -> SessionHistory:
             ambiguous_count += 1
         else:
             sessions.setdefault(call.invoked.process, []).append(access)
-    return SessionHistory(list(sessions.values()), ambiguous_count)
+    return _SessionHistory(list(sessions.values()), ambiguous_count)
 
 
 def _write_access(write: Call, versions: _Versions, *, keyed: bool) -> Access | None:
@@ -323,7 +323,7 @@ def _write_access(write: Call, versions: _Versions, *, keyed: bool) -> Access | 
 
 def _read_access(read: Call, versions: _Versions, info: RunInfo, model: Model, *, keyed: bool) -> Access | None:
     """Return a read with the versions that it showed, or None if a value has several origins, or none."""
-    key, value = split_key(read.result, keyed=keyed)
+    key, value = _split_key(read.result, keyed=keyed)
     declared_initial = info.initial_value(key)
     initial = model.initial if declared_initial is None else hashable(declared_initial)
 
@@ -351,13 +351,13 @@ def _written_versions(calls: list[Call], *, keyed: bool) -> _Versions:
 
 def _written_pair(write: Call, *, keyed: bool) -> tuple[Hashable, Hashable]:
     """Return the key and the new value of a write or a compare-and-set."""
-    key, value = split_key(write.invoked.value, keyed=keyed)
+    key, value = _split_key(write.invoked.value, keyed=keyed)
     if write.invoked.f == "cas":
         return key, value[1]  # [old, new]
     return key, value
 
 
-def split_key(value: object, *, keyed: bool) -> tuple[Hashable, Any]:
+def _split_key(value: object, *, keyed: bool) -> tuple[Hashable, Any]:
     """Return an operation's key and value in hashable form. Without keys, the key is None."""
     plain = hashable(value)
     return (plain[0], plain[1]) if keyed else (None, plain)

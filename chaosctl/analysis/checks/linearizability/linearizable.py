@@ -80,7 +80,7 @@ def judge_objects(
     models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
     steps = {key: steps_of(calls, model) for key, calls in objects.items()}
     operation_count = sum(map(len, steps.values()))
-    answer_count = count_compared(objects, steps, models_by_key)
+    answer_count = _count_compared(objects, steps, models_by_key)
 
     undecided = dict(steps)
     remaining_budget = MAX_TOTAL_CONFIGURATIONS
@@ -100,7 +100,7 @@ def judge_objects(
             "Use fewer clients or more keys."
         )
     if not answer_count:  # No answer could have been wrong, for example because clients only wrote.
-        return too_few_operations(recording, why_nothing_compared(model), operations=operation_count)
+        return too_few_operations(recording, _why_nothing_compared(model), operations=operation_count)
     why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'answer')}."
     return passed(why, answers=answer_count, operations=operation_count, keys=len(objects))
 
@@ -159,7 +159,7 @@ def _bare_value(value: Any, *, keyed: bool) -> Any:
 # Whether the history tested anything.
 
 
-def count_compared(
+def _count_compared(
     objects: Objects, steps: Mapping[ObjectKey, Sequence[Step]], models: Mapping[ObjectKey, Model]
 ) -> int:
     """Count the answers that could have been wrong. Zero means that a system without storage would have passed.
@@ -177,8 +177,8 @@ def count_compared(
     return sum(_count_compared_in_object(objects[key], steps[key], models[key]) for key in steps)
 
 
-def why_nothing_compared(model: Model) -> str:
-    """Return the reason for the user when `count_compared` is zero."""
+def _why_nothing_compared(model: Model) -> str:
+    """Return the reason for the user when `_count_compared` is zero."""
     if isinstance(model, Mutex):
         return "Nothing was compared: no client requested the lock while another one held it. Use more clients."
     # A compare-and-set has no result, but its success shows which value it found.
