@@ -27,7 +27,6 @@ from chaosctl.analysis.checks.evidence import call_text, operation_evidence, tim
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import Step
 from chaosctl.analysis.checks.linearizability.search import SearchResult, search
-from chaosctl.analysis.checks.linearizability.shortcuts import INITIAL_WRITE_ROW
 from chaosctl.analysis.checks.linearizability.shrink import (
     linearization_of,
     prefix_until,
@@ -37,7 +36,7 @@ from chaosctl.analysis.checks.linearizability.shrink import (
 )
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.findings import Counterexample, LinearizationStep
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, violated
 
 MAX_SHOWN_OPERATIONS = 7
@@ -203,7 +202,7 @@ def _is_unique(value: object, steps: Sequence[Step], model: Model) -> bool:
 def _present_since(value: object, steps: Sequence[Step], model: Model) -> int:
     """Return the row by which the object had certainly held a unique value, or END_OF_TIME."""
     if value == model.initial:
-        return INITIAL_WRITE_ROW
+        return BEFORE_FIRST_ROW
     witnesses = [step for step in steps if value in (_observed_value(step), _written_value(step))]
     return min(map(_return_row, witnesses), default=END_OF_TIME)
 

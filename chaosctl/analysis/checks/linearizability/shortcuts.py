@@ -41,11 +41,7 @@ from itertools import pairwise
 import msgspec
 
 from chaosctl.analysis.checks.linearizability.plan import Step, observed_value, timeline, written_value
-from chaosctl.analysis.history.records import END_OF_TIME
-
-INITIAL_WRITE_ROW = -1
-"""The row index at which the initial value counts as written."""
-
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
 
 Conflict = tuple[Step, ...]
 """Steps that have no valid order. Empty if there are none."""
@@ -107,7 +103,7 @@ class _Block(msgspec.Struct):
     """
 
     first_return: int = END_OF_TIME
-    last_invocation: int = INITIAL_WRITE_ROW - 1
+    last_invocation: int = BEFORE_FIRST_ROW - 1
     first_to_return: Step | None = None
     last_invoked: Step | None = None
 
@@ -160,7 +156,7 @@ def _find_block_conflict(values: _StepsByValue, initial: Hashable) -> Conflict:
     blocks = []
     roots = [initial, *(value for value, step in values.writer.items() if step.f != "cas")]
     for root in roots:
-        block = _Block(first_return=INITIAL_WRITE_ROW) if root == initial else _Block()
+        block = _Block(first_return=BEFORE_FIRST_ROW) if root == initial else _Block()
         if conflict := _add_chain(block, values, root):
             return conflict
         blocks.append(block)
