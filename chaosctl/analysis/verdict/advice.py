@@ -59,7 +59,7 @@ def too_few_answers(recording: Recording, why: str, **counts: int) -> CheckResul
 
 
 def too_few_final_reads(recording: Recording, why: str, **counts: int) -> CheckResult:
-    """Report that the final reads, with which clients read the state at the end of a run, got too few answers.
+    """Report that the final reads got too few answers.
 
     A workload that the user wrote may not send any final reads.
     """

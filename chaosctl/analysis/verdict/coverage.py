@@ -283,8 +283,7 @@ def _describe_node_problems(recording: Recording) -> Iterator[str]:
     """Yield a reason for the first time that each node had each of NODE_PROBLEMS."""
     for problem, (explanation, advice) in NODE_PROBLEMS.items():
         for event in _first_per_node(events_of(recording, problem)):
-            is_after_restart = bool(event.incarnation)  # A node's first process is incarnation 0.
-            if problem is NoInitOk and is_after_restart:
+            if problem is NoInitOk and event.incarnation > 0:
                 continue  # A restarted node gets more time to answer. If it never does, the check `progress` fails.
             detail = f" ({event.why})" if event.why else ""
             remedy = advice.format(load_key=load_key(recording))

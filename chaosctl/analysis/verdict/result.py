@@ -56,7 +56,7 @@ def overdue(
 
     It has been due since `since_ns`, and cannot happen while a node in `waits_for` is down. `needs_ns` is how long it
     may take, by default as long as the system may take to recover from a fault. `until_ns` is when the check last saw
-    that it had not happened. The default is the end of the grace period, the time without faults that ends the load.
+    that it had not happened. The default is the end of the grace period.
     """
     waiting = Overdue(since_ns=since_ns, waits_for=tuple(sorted(waits_for)), needs_ns=needs_ns, until_ns=until_ns)
     return CheckResult(Verdict.FAIL, why, list(evidence), counts, overdue=waiting)

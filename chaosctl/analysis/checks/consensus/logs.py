@@ -34,7 +34,7 @@ class LogAgreement:
 
     def judge(self, recording: Recording) -> CheckResult:
         by_index: dict[int, CommandApplied] = {}
-        # By node and incarnation, which is one life of its process. After a restart, a node applies its log again.
+        # By node and incarnation. After a restart, a node applies its log again.
         last_applied: dict[tuple[str, int], int] = {}
         event_count = 0
         for event in iter_events(recording, CommandApplied, SnapshotInstalled):

@@ -183,8 +183,7 @@ def _may_be_due_to_busy_machine(recording: Recording, lease: LeaseAcquired, riva
 def _leases_with_rivals(recording: Recording) -> Iterator[tuple[LeaseAcquired, LeaseAcquired | None]]:
     """Yield each lease and renewal, together with another node's lease that was still valid then, if any."""
     valid_leases: dict[str, LeaseAcquired] = {}
-    # An incarnation is one life of a node's process. The runner may read its last events after it has died, and a
-    # lease in those events has no holder any more.
+    # The runner may read the last events of an incarnation after its end. A lease in them has no holder any more.
     ended_incarnations: set[tuple[str, int]] = set()
     for event in events_of(recording, LeaseAcquired, LeaseRenewed, SteppedDown, Killed, Exited):
         valid_leases = {node: lease for node, lease in valid_leases.items() if _expiry_ns(lease) > event.time}

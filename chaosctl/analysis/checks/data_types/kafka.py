@@ -16,8 +16,7 @@ Offsets may have gaps, but a poll must not skip one that holds a message:
     send ["k", "b"]    3
     poll {"k": 0}      {"k": [[3, "b"]]}    violation: offset 1 is skipped
 
-The *final* polls and listings are those that chaosctl sends to every node at the end of the run. A call's `index` is a
-position in the history, so a lower index means earlier.
+A call's `index` is a position in the history, so a lower index means earlier.
 """
 
 from bisect import bisect_left
