@@ -205,10 +205,8 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
-    if events_of(
-        recording, TrialEnded, ScenarioLearned
-    ):  # The scenario has passed without a fault, so it expects its refusals.
-        return
+    if events_of(recording, TrialEnded, ScenarioLearned):
+        return  # The scenario has passed without a fault, so it expects its refusals.
     calls = calls_of(recording)
     sent = {call.invoked.f for call in calls}
     succeeded = {call.invoked.f for call in calls if call.outcome == "ok"}
@@ -238,12 +236,12 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
 def _delays_may_explain_gaps(recording: Recording) -> bool:
     """Return whether a busy machine could explain a gap in coverage.
 
-    The faults of a pattern are so short that a delay can make them miss their target. In a user's system, a delay
-    explains only operations that timed out or were never sent. It does not explain why a node refused one.
+    If chaosctl knows the timeouts of the system, every delay that it recorded can have changed the run. Otherwise a
+    delay explains only operations that timed out or were never sent. It does not explain why a node refused one.
     """
     if not recording.complete:
         return False  # The interrupt is the better explanation.
-    if recording.info.pattern or not recording.operations:
+    if recording.info.knows_timeouts or not recording.operations:
         return True
     return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
 
@@ -285,8 +283,7 @@ def _describe_node_problems(recording: Recording) -> Iterator[str]:
     """Yield a reason for the first time that each node had each of NODE_PROBLEMS."""
     for problem, (explanation, advice) in NODE_PROBLEMS.items():
         for event in _first_per_node(events_of(recording, problem)):
-            is_after_restart = bool(event.incarnation)  # A node's first process is incarnation 0.
-            if problem is NoInitOk and is_after_restart:
+            if problem is NoInitOk and event.incarnation > 0:
                 continue  # A restarted node gets more time to answer. If it never does, the check `progress` fails.
             detail = f" ({event.why})" if event.why else ""
             remedy = advice.format(load_key=load_key(recording))

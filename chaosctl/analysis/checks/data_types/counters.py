@@ -12,15 +12,14 @@ from bisect import bisect_right
 from itertools import accumulate
 from typing import ClassVar
 
-from chaosctl.analysis.checks.check import (
+from chaosctl.analysis.checks.evidence import operation_evidence, responder_name, value_text
+from chaosctl.analysis.checks.final_reads import (
     WHY_NO_FINAL_READ,
     final_reads_of,
     overdue_in_final_read,
-    responder_name,
     unread_nodes,
     why_unread,
 )
-from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
@@ -75,7 +74,7 @@ def _find_read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) 
         # Python would compare a JSON `true` as 1, but it is no value of a counter.
         if isinstance(read.result, bool) or not low <= read.result <= high:
             answer = value_text(read.result)
-            why = f"a read shows {answer}, and by then all adds made between {low} and {high}"
+            why = f"{responder_name(read)} returned {answer}, but the adds sent by then allow only {low} to {high}."
             return violated(why, operation_evidence(read.last, f"{responder_name(read)} answered {answer}"))
     return None
 
