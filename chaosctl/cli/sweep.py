@@ -71,9 +71,9 @@ def sweep(
     """Run many seeds. Show failures and the spread of each metric.
 
     chaosctl simulates built-in patterns on all cores. It runs real systems and your own nodes one at a time. If no seed
-    fails, it shows an upper bound on the failure rate. To resume an interrupted sweep, run the same
-    command again. The exit code is 4 if a seed may have found a bug, if more than 5 % of the seeds are unknown, or if
-    a rare event of the pattern never happened with --swarm.
+    fails, it shows an upper bound on the failure rate. To resume interrupted simulations, run the same command again.
+    The exit code is 4 if a seed may have found a bug, if more than 5 % of the seeds are unknown, or if a rare event of
+    the pattern never happened with --swarm.
 
     Example: chaosctl sweep raft-election/leader-crash --seeds 2000
     """

@@ -1,7 +1,7 @@
 """Run one experiment with many seeds, group the failures, and estimate the failure rate.
 
-A `SeedsLog` keeps the results as they arrive, so an interrupted sweep can be resumed. Simulations write no files: the
-few runs that are worth a report are repeated into a folder afterwards.
+A `SeedsLog` keeps the results as they arrive, so an interrupted sweep of simulations can be resumed. Simulations write
+no files: the few runs that are worth a report are repeated into a folder afterwards.
 
 A seed is *suspected* if a check found something wrong, but the run could not prove it. For example, replicas may still
 differ when the run ends. Its verdict is unknown. Other seeds are unknown for harmless reasons, such as a fault that hit
@@ -240,12 +240,14 @@ def sweep(
     results_folder: Path,
     progress: Callable[[Sweep], None],
 ) -> Sweep:
-    """Run the seeds that the log below `results_folder` does not have yet.
+    """Run the seeds, except for simulations whose results the log below `results_folder` already has.
 
     Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
     log = SeedsLog(results_folder, experiment.name, dump(experiment), swarm=options.swarm)
-    resumed = [result for result in log.resume() if options.includes(result.seed)]
+    # The log's digest does not cover a real system. The user may have changed the program since its seeds passed.
+    is_simulated = subject_of(experiment).default_runtime == "simulation"
+    resumed = [result for result in log.resume() if is_simulated and options.includes(result.seed)]
     state = Sweep(experiment, options, results=resumed, resumed_count=len(resumed))
     if options.until_fail and state.has_failed:
         return state

@@ -261,6 +261,13 @@ operations = { read = { get = "/{key}" }, write = { put = "/{key}", body = "{val
 """
 
 
+def test_a_real_system_runs_every_seed_again_because_its_program_may_have_changed(tmp_path):
+    experiment, options = load(SERVICE, catalogue()), SweepOptions(count=3)
+    run_sweep(experiment, options, InlinePool(passed), tmp_path)
+    with_new_bug = InlinePool(lambda seed: failed(seed, "linearizable"))
+    assert run_sweep(experiment, options, with_new_bug, tmp_path).exit_code is ExitCode.REGRESSED
+
+
 @pytest.mark.parametrize(
     ("failures", "runs", "between"), [(3, 5, (0.147, 0.947)), (5, 5, (0.478, 1)), (1, 100, (0.0003, 0.0545))]
 )

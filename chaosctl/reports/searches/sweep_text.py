@@ -103,7 +103,8 @@ def summary(document: SweepDocument) -> Iterator[str]:
     for reason in document["unknown_reasons"]:
         yield f"No verdict: {printable(reason)}."
     if document["is_interrupted"]:
-        yield "Interrupted. To resume, run the same command again."
+        can_resume = document["runtime"] == "simulation"
+        yield "Interrupted. To resume, run the same command again." if can_resume else "Interrupted."
 
 
 def tested_line(document: SweepDocument) -> str:
