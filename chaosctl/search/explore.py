@@ -144,13 +144,14 @@ class Exploration:
         if expect.verdict == "fail":
             if any(set(expect.violates) <= set(violated) for violated in failures):
                 return ExitCode.PASSED
-            return ExitCode.UNKNOWN if self.suspected or self.is_cut_short else ExitCode.REGRESSED
+            is_decided = self.without_faults.violated or self._is_conclusive()
+            return ExitCode.REGRESSED if is_decided else ExitCode.UNKNOWN
         if failures:
             return ExitCode.REGRESSED
         return ExitCode.PASSED if self._is_conclusive() else ExitCode.UNKNOWN
 
     def _is_conclusive(self) -> bool:
-        """Return whether finding no counterexample counts as a pass.
+        """Return whether the exploration rules out the failures that it has not found.
 
         Every schedule must have been tried, at least one must have passed, and no run may be suspected of a bug.
         A few other unknown verdicts are tolerated.

@@ -208,6 +208,12 @@ def test_only_an_exploration_that_tried_everything_passes() -> None:
     assert exit_code(ExploreOptions(limit=4), *expects_failure) == ExitCode.UNKNOWN
 
 
+def test_an_expected_failure_is_unknown_if_no_fault_could_be_tried() -> None:
+    exploration = explore_two_phase_commit("expect.verdict=fail", "workload.timeout=1ms")
+    assert (exploration.without_faults.verdict, exploration.tried) == ("unknown", 0)
+    assert exploration.exit_code == ExitCode.UNKNOWN
+
+
 def test_interrupted_exploration_is_unknown() -> None:
     exploration = explore_two_phase_commit(pool=PassingPool(interrupt_after=4))
     assert explore_text.headline(as_document(exploration, {}), ASCII).verdict == "unknown"
