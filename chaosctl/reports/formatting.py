@@ -51,6 +51,13 @@ def format_metric(value: float | None, unit: str) -> str:
     return f"{digits} {unit}" if unit in PRINTED_UNITS else digits
 
 
+def format_compared(value: float | None, unit: str) -> str:
+    """Format a value that stands beside others: with three significant digits, or as in a table if it is a share."""
+    if value is not None and unit != "share":
+        value = float(f"{value:.3g}") if abs(value) < 1000 else round(value)
+    return format_metric(value, unit)
+
+
 def format_rounded(value: float, unit: str) -> str:
     """Format a metric's value for a sentence, with three significant digits."""
     if unit == "share":

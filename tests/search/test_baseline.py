@@ -121,6 +121,19 @@ def test_change_has_size_phase_and_worst_seed():
     assert "chaosctl run --simulate --seed 3 x.toml" in text
 
 
+@pytest.mark.parametrize(
+    ("metric", "now", "sentence"),
+    [
+        ("availability__all", 0.9996, "Availability fell from 100 % to 99.96 %."),
+    ],
+)
+def test_the_sentence_names_what_got_worse(metric, now, sentence):
+    changes = find_changes(make_baseline(**{metric: 1.0}), make_baseline(**{metric: now}), tolerance=0)
+    assert sentence in render(
+        BaselineComparison(experiment="x", file="x", worse=1, changes=changes), symbols_for("utf-8")
+    )
+
+
 def test_equal_results_have_no_changes():
     assert find_changes(make_baseline(latency_p50__all=1.0), make_baseline(latency_p50__all=1.0), tolerance=0) == []
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.files.findings import BaselineChange, BaselineComparison
 from chaosctl.reports.commands import run_command
-from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_metric, join_nonempty
+from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
 
@@ -124,8 +124,8 @@ def _purpose_of_rerun(change: BaselineChange) -> str:
         return "To see this verdict"
     if change.seed_before is None or change.seed_now is None:
         return f"To see a run with this {_metric_label(change)}"
-    before = _format_value(change.seed_before, change.unit)
-    now = _format_value(change.seed_now, change.unit)
+    before = format_compared(change.seed_before, change.unit)
+    now = format_compared(change.seed_now, change.unit)
     return f"To see the largest change of {_metric_label(change)} ({before} to {now})"
 
 
@@ -168,12 +168,7 @@ def _regression_sentence(change: BaselineChange) -> str:
 
 
 def _before_and_now(change: BaselineChange) -> tuple[str, str]:
-    return _format_value(change.before, change.unit), _format_value(change.now, change.unit)
-
-
-def _format_value(value: float | None, unit: str) -> str:
-    """Format a value with three significant digits."""
-    return format_metric(None if value is None else float(f"{value:.3g}"), unit)
+    return format_compared(change.before, change.unit), format_compared(change.now, change.unit)
 
 
 def _metric_label(change: BaselineChange) -> str:
@@ -203,7 +198,7 @@ def _tolerated_lines(comparison: BaselineComparison) -> Iterator[str]:
         before, now = _before_and_now(change)
         text = printable(change.why) or f"{before} before, {now} now"
         if change.spread:
-            low, high = (_format_value(end, change.unit) for end in change.spread)
+            low, high = (format_compared(end, change.unit) for end in change.spread)
             text += f". Chance explains this: the seeds of the baseline gave {low} to {high}"
         yield f"    {_metric_label(change)}: {text}"
     if len(comparison.changes) > MAX_METRICS:

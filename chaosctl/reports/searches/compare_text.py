@@ -38,7 +38,7 @@ from chaosctl.reports.formatting import (
     PHASE_LABELS,
     SLICE_LABELS,
     Headline,
-    format_metric,
+    format_compared,
     join_nonempty,
     with_deadline,
 )
@@ -346,7 +346,7 @@ def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: b
         return NOT_MEASURED
     prefix = ">= " if value["at_least"] else ""
     suffix = f" [{value['seeds']}]" if value["seeds"] < seeds else ""
-    median = prefix + _format_value(value["median"], unit) + suffix
+    median = prefix + format_compared(value["median"], unit) + suffix
     if not details or "difference" not in value:
         return _Cell(median)
     return _Cell(
@@ -383,7 +383,7 @@ def _format_difference(value: ColumnValue, unit: str) -> str:
         return f"{_format_signed(100 * difference)}pp"
     first_median = value["median"] - difference
     if first_median == 0:
-        return f"+{_format_value(difference, unit)}"
+        return f"+{format_compared(difference, unit)}"
     if difference / first_median >= MIN_CHANGE_AS_FACTOR:
         return f"x{value['median'] / first_median:,.0f}"
     return f"{_format_signed(100 * difference / first_median)}%"
@@ -394,13 +394,6 @@ def _format_signed(number: float) -> str:
     if abs(number) < 0.05:
         return "~0"
     return f"{number:+.1f}" if abs(number) < 9.95 else f"{number:+,.0f}"
-
-
-def _format_value(value: float, unit: str) -> str:
-    """Format a value with three significant digits. Shares keep their usual precision."""
-    if unit == "share":
-        return format_metric(value, unit)
-    return format_metric(float(f"{value:.3g}") if abs(value) < 1000 else round(value), unit)
 
 
 def _header_rows(labels: Sequence[Sequence[LabelPart]]) -> Iterator[Row]:
