@@ -125,6 +125,7 @@ def test_change_has_size_phase_and_worst_seed():
     ("metric", "now", "sentence"),
     [
         ("availability__all", 0.9996, "Availability fell from 100 % to 99.96 %."),
+        ("takeover_time__all", [0.5] * 5 + [None] * 15, "Takeover-time: 15 of 20 seeds no longer have a value."),
     ],
 )
 def test_the_sentence_names_what_got_worse(metric, now, sentence):

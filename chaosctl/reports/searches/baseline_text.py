@@ -160,7 +160,7 @@ def _regression_sentence(change: BaselineChange) -> str:
     if change.what == "verdict":
         return f"The verdict of seed {change.seed} {printable(change.why)}."
     name = _metric_label(change).capitalize()
-    if change.before is None or change.now is None:
+    if change.why or change.before is None or change.now is None:  # With a `why`, the medians are not the news.
         return f"{name}: {printable(change.why)}."
     verb = "fell" if change.now < change.before else "rose"
     before, now = _before_and_now(change)
@@ -180,7 +180,7 @@ def _metric_label(change: BaselineChange) -> str:
 
 def _format_difference(change: BaselineChange) -> str:
     """Format a change in percentage points for a share, otherwise in percent of the baseline."""
-    if change.before is None or change.now is None:
+    if change.why or change.before is None or change.now is None:
         return printable(change.why)
     difference = change.now - change.before
     if change.unit == "share":
