@@ -25,7 +25,7 @@ from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
 from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
-from chaosctl.reports.summary import unit_of
+from chaosctl.reports.summary import threshold_name, unit_of
 from chaosctl.support.text import plural, printable, shell_argument
 
 MAX_REASONS = 3
@@ -178,7 +178,7 @@ def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
     unit = unit_of(run, threshold.metric)
     value = "no value" if threshold.value is None else format_rounded(threshold.value, unit)
     allowed = format_bounds(threshold.min, threshold.max, unit)
-    return printable(f"{threshold.metric} was {value}, but the threshold is {allowed}.")
+    return printable(f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}.")
 
 
 def _pass_summary(verdict: VerdictDocument) -> str:

@@ -84,10 +84,10 @@ def check_lines(run: StoredRun) -> list[ResultLine]:
 def threshold_lines(run: StoredRun) -> list[ResultLine]:
     """Return each threshold with its measured value, in the order of the experiment file."""
     results = run.verdict.thresholds if run.verdict is not None else []
-    return [ResultLine(one.result, _threshold_name(one), _threshold_text(run, one)) for one in results]
+    return [ResultLine(one.result, threshold_name(one), _threshold_text(run, one)) for one in results]
 
 
-def _threshold_name(threshold: ThresholdResult) -> str:
+def threshold_name(threshold: ThresholdResult) -> str:
     """Return "availability", or with a scope "availability (faults, minority, write)"."""
     metric = join_nonempty(" ", threshold.metric, threshold.type)
     phase = "" if threshold.phase == "all" else threshold.phase

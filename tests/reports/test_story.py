@@ -138,6 +138,12 @@ def test_expected_failure_comes_first_and_is_not_red(store):
     assert "31m" not in shown, "31 is the code for red"
 
 
+def test_a_missed_threshold_is_named_with_its_scope(store):
+    threshold = {"metric": "availability", "side": "minority", "min": 0.9, "value": 0, "samples": 9, "result": "fail"}
+    run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS | {"verdict": "fail", "thresholds": [threshold]})
+    assert story_of(run).reasons == ("availability (minority) was 0 %, but the threshold is at least 90 %.",)
+
+
 def test_tested_line_names_variant_and_options(store):
     builder = RunBuilder(pattern="split-brain", options={"rule": "none", "opening": 2000})
     run = store(builder.call(at_ms=0, took_ms=5), PASS)
