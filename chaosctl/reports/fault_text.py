@@ -318,10 +318,10 @@ def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> 
 def _direction_phrase(
     senders: Sequence[str], receivers: Sequence[str], all_nodes: Sequence[str], leader: str | None
 ) -> str:
-    """Return " from n1 to n2". An end that consists of all other nodes is omitted."""
+    """Return " from n1 to n2". An end is omitted if it has several nodes, and these are all the others."""
     involves_all = set(all_nodes) <= {*senders, *receivers}
-    is_from_all_others = involves_all and len(receivers) == 1
-    is_to_all_others = involves_all and len(senders) == 1
+    is_from_all_others = involves_all and len(receivers) == 1 < len(senders)
+    is_to_all_others = involves_all and len(senders) == 1 < len(receivers)
     source = "" if is_from_all_others else f" from {name_nodes(senders, leader)}"
     dest = "" if is_to_all_others else f" to {name_nodes(receivers, leader)}"
     return source + dest

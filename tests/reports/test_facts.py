@@ -310,3 +310,8 @@ def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
         assert 0 < shown < MAX_FACTS
         assert f"{600 - shown} more facts: chaosctl report --all " in text
     assert printed(full.render, show_all=True).count("n1 restarts") == 300
+
+
+def test_a_one_way_partition_of_two_nodes_has_a_direction(store):
+    builder = RunBuilder(nodes=2).fault(0, 100, "partition", cuts=[["n1", "n2"]], details={"shape": "one-way"})
+    assert facts_of(store(builder, PASS))[0].text == "a one-way partition blocks all messages from n1 to n2"
