@@ -31,7 +31,7 @@ from chaosctl.search.application.explore import explore_application
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.explore import ExploreOptions, as_document, write_files
 from chaosctl.search.explore import explore as explore_schedules
-from chaosctl.search.schedules import try_schedule
+from chaosctl.search.schedule_job import try_schedule
 from chaosctl.support.errors import BadInput
 
 

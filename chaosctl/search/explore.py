@@ -26,18 +26,14 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.node.seeds import random_stream
 from chaosctl.search.pool import JobFailure, JobRunner
+from chaosctl.search.schedule_job import ReachedSite, ScheduleJob, ScheduleResult, parse_once, try_schedule
 from chaosctl.search.schedules import (
     FaultDurations,
     PlacedFault,
-    ReachedSite,
     Schedule,
-    ScheduleJob,
-    ScheduleResult,
     describe_schedule,
     faults_at,
     operator_commands,
-    parse_once,
-    try_schedule,
     with_schedule,
 )
 from chaosctl.support.errors import ExitCode

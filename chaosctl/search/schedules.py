@@ -1,4 +1,4 @@
-"""Fault schedules for `explore`: where a fault can be placed, and how a worker runs one schedule.
+"""Fault schedules for `explore`: where a fault can be placed, and what it does there.
 
 A fault site is one occurrence of a message, or of a named point in a node's code, like a failpoint in FreeBSD's fail(9)
 or etcd's gofail. A schedule puts one fault at each of a few sites:
@@ -8,33 +8,18 @@ or etcd's gofail. A schedule puts one fault at each of a few sites:
 At a point, the node can crash and restart quickly, crash and restart late, or stall. A message can be dropped,
 duplicated, delayed, or duplicated with a late copy. "Late" means after every timeout of the system.
 
-`try_schedule` is the worker's job. It translates the schedule into ordinary `[[faults]]` tables, and simulates that
-experiment. On request it also lists the sites that the run reached, from which `explore` builds further schedules.
+`with_schedule` translates a schedule into ordinary `[[faults]]` tables, and `describe_schedule` into words.
 """
 
-import time
-from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 from functools import lru_cache
 from typing import Literal, NamedTuple, get_args
 
-from chaosctl.analysis.checks import load_check
-from chaosctl.analysis.checks.needs import MessageLog
-from chaosctl.analysis.history.event_types.runner import PointReached, Ready
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow, MessageRow
-from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, Match, When
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
-from chaosctl.node.messages import RUNNER
-from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.plan import make_plan
-from chaosctl.runner.search_runs import MAX_EXTENSIONS, extend_plan, judge_in_simulation
 from chaosctl.runner.subjects import subject_of
-from chaosctl.support.errors import RunError
 
 PointAction = Literal["crash", "crash-late", "stall"]
 MessageAction = Literal["drop", "duplicate", "delay", "duplicate-late"]
@@ -72,13 +57,6 @@ class FaultSite(NamedTuple):
         return f"{self.location}#{self.nth}"
 
 
-class ReachedSite(NamedTuple):
-    """A site, and when a run reached it."""
-
-    time_ns: int
-    site: FaultSite
-
-
 class PlacedFault(NamedTuple):
     """One fault at one site. Kept small: workers receive thousands."""
 
@@ -107,102 +85,10 @@ class FaultDurations(NamedTuple):
         return cls(round(FAST_FACTOR * min(timeouts), 6), round(LATE_FACTOR * max(timeouts), 6))
 
 
-@dataclass(frozen=True)
-class ScheduleJob:
-    """A worker's job: run one schedule in an experiment whose own faults have been removed."""
-
-    experiment_toml: str
-    seed: int
-    schedule: Schedule
-    occurrences: int = 0
-    """How many occurrences of each point and message to report in `ScheduleResult.reached`. 0 makes a run faster."""
-
-
-@dataclass(frozen=True)
-class ScheduleResult:
-    """The verdict of one schedule."""
-
-    verdict: str
-    why: str
-    violated: tuple[str, ...] = ()
-    """The names of the failed checks."""
-    missed: bool = False
-    """Whether one of the faults never started or had no effect."""
-    reached: tuple[ReachedSite, ...] = ()
-    """The sites at which this run could have had one more fault, in time order."""
-    cpu_s: float = 0.0
-    is_suspected: bool = False
-    """Whether a check found something wrong that the run could not prove."""
-    extended_experiment: Experiment | None = None
-    """If the run was too short for a verdict and had to be repeated with more time, that longer experiment."""
-
-
-def try_schedule(job: ScheduleJob) -> ScheduleResult:
-    """Simulate a schedule in memory. Only the verdict matters, so no metrics are computed."""
-    started = time.process_time()
-    experiment, durations = parse_once(job.experiment_toml)
-    faulty = with_schedule(experiment, job.schedule, durations)
-    plan = make_plan(faulty, job.seed)
-    needs_sites = job.occurrences > 0
-    needs = [need for name in plan.subject.check_names for need in load_check(name).needs]
-    needs_messages = needs_sites or any(isinstance(need, MessageLog) for need in needs)
-
-    try:
-        recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_sites)
-        # A run may end before the system could recover. Only a longer run shows whether it would have.
-        for _ in range(MAX_EXTENSIONS):
-            longer = extend_plan(plan, verdict)
-            if longer is None:
-                break
-            plan = longer
-            _, verdict = judge_in_simulation(plan, messages_wanted=needs_messages)
-    except RunError as error:
-        return ScheduleResult("unknown", str(error), is_suspected=True)  # The fault may have caused the error.
-
-    placed_fault_count = len(faulty.faults) - len(operator_commands(faulty))
-    return ScheduleResult(
-        verdict=verdict.verdict,
-        why=verdict.why,
-        is_suspected=verdict.is_suspected,
-        extended_experiment=None if plan.experiment is faulty else plan.experiment,
-        violated=tuple(name for name, check in verdict.checks.items() if check.result == "fail"),
-        missed=_count_effective_faults(recording) < placed_fault_count,
-        reached=tuple(reached_sites(recording, job.occurrences)) if needs_sites else (),
-        cpu_s=time.process_time() - started,
-    )
-
-
-@lru_cache(maxsize=8)
-def parse_once(experiment_toml: str) -> tuple[Experiment, FaultDurations]:
-    """Parse an experiment once per worker, and return it with its fault durations."""
-    experiment = load(experiment_toml, catalogue())
-    return experiment, FaultDurations.of(experiment)
-
-
 def faults_at(site: FaultSite) -> list[PlacedFault]:
     """Return every single fault at a site."""
     actions = POINT_ACTIONS if site.is_point else MESSAGE_ACTIONS
     return [PlacedFault(site, action) for action in actions]
-
-
-def reached_sites(recording: Recording, occurrences: int) -> list[ReachedSite]:
-    """Return the first `occurrences` of each point and message, in time order.
-
-    Faults can be active only from time 0, when the workload starts, until `load_end_ns`. Other sites are left out.
-    """
-    end_ns = recording.info.load_end_ns
-    reached_ns: dict[FaultSite, int] = {}
-    for time_ns, site in (*_point_sites(list(recording.events)), *_message_sites(recording.messages())):
-        if site not in reached_ns:  # A point at which the node stalls is recorded twice. We keep the first time.
-            reached_ns[site] = time_ns
-
-    counts_by_location: Counter[str] = Counter()
-    sites = []
-    for site, time_ns in sorted(reached_ns.items(), key=lambda entry: entry[1]):
-        if 0 <= time_ns < end_ns and counts_by_location[site.location] < occurrences:
-            counts_by_location[site.location] += 1
-            sites.append(ReachedSite(time_ns, site))
-    return sites
 
 
 @lru_cache(maxsize=4096)  # Each fault recurs in many pairs.
@@ -263,32 +149,3 @@ def _describe_fault(fault: PlacedFault, durations: FaultDurations) -> str:
 
 def _exactly(seconds: float) -> Range:
     return Range(seconds, seconds)
-
-
-def _point_sites(events: Sequence[EventRow]) -> Iterator[ReachedSite]:
-    """Yield the points that were reached after every node had been ready for the first time."""
-    last_start = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
-    for event in events[last_start + 1 :]:
-        if event.event == PointReached.event_name() and event.role == RUNNER:
-            reached = PointReached.from_row(event)
-            yield ReachedSite(reached.time, FaultSite(reached.node, reached.point, dest="", nth=reached.nth))
-
-
-def _is_first_start(event: EventRow) -> bool:
-    """Return whether a node reports that it is ready, and has not been restarted. `incarnation` counts restarts."""
-    return event.event == Ready.event_name() and event.role == RUNNER and Ready.from_row(event).incarnation == 0
-
-
-def _message_sites(rows: Iterator[MessageRow]) -> Iterator[ReachedSite]:
-    """Yield the messages sent from time 0 on. A node's messages to itself cross no link, and are skipped."""
-    counts: Counter[tuple[str, str, str]] = Counter()
-    for row in rows:
-        if row.status == "sent" and row.time >= 0 and row.process != row.dest:
-            counts[row.process, row.dest, row.type] += 1
-            nth = counts[row.process, row.dest, row.type]
-            yield ReachedSite(row.time, FaultSite(row.process, row.type, row.dest, nth))
-
-
-def _count_effective_faults(recording: Recording) -> int:
-    """Count the placed faults that affected a node or a message. Each logs at most one "healed" row, when it ends."""
-    return sum(1 for row in recording.faults if row.phase == "healed" and row.touched and row.kind != "operator")

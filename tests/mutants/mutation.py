@@ -26,7 +26,8 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedules import ScheduleJob, faults_at, parse_once, try_schedule
+from chaosctl.search.schedule_job import ScheduleJob, parse_once, try_schedule
+from chaosctl.search.schedules import faults_at
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.support.errors import RunError
 from tests.conftest import EXPERIMENTS

@@ -14,7 +14,8 @@ from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedules import PlacedFault, ScheduleJob, ScheduleResult, faults_at, parse_once, try_schedule
+from chaosctl.search.schedule_job import ScheduleJob, ScheduleResult, parse_once, try_schedule
+from chaosctl.search.schedules import PlacedFault, faults_at
 from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import PlantedBug, planted_bugs
 

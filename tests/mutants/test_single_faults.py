@@ -8,7 +8,8 @@ from functools import cache
 
 import pytest
 
-from chaosctl.search.schedules import PlacedFault, parse_once
+from chaosctl.search.schedule_job import parse_once
+from chaosctl.search.schedules import PlacedFault
 from tests.conftest import every_third, text_of
 from tests.mutants.single_faults import (
     MATRIX_PAGE,

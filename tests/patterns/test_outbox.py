@@ -5,7 +5,8 @@ The operator command `damage` corrupts a row on purpose, for the reconciler to f
 
 import pytest
 
-from chaosctl.search.schedules import FaultSite, PlacedFault, ScheduleJob, try_schedule
+from chaosctl.search.schedule_job import ScheduleJob, try_schedule
+from chaosctl.search.schedules import FaultSite, PlacedFault
 from tests.conftest import text_of
 
 # Seeds with which each situation occurs.
