@@ -26,7 +26,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.node.seeds import random_stream
 from chaosctl.search.pool import JobFailure, JobRunner
-from chaosctl.search.schedule_job import ReachedSite, ScheduleJob, ScheduleResult, parse_once, try_schedule
+from chaosctl.search.schedule_job import ReachedSite, ScheduleJob, ScheduleResult, load_with_durations, try_schedule
 from chaosctl.search.schedules import (
     FaultDurations,
     PlacedFault,
@@ -52,7 +52,7 @@ class ExploreOptions:
     limit: int | None = None
     """The number of schedules to try at most."""
     seconds: float | None = None
-    occurrences: int = 3
+    max_occurrences: int = 3
     """Faults are placed only at the first few occurrences of each point and message."""
     is_thorough: bool = False
     """For an application: whether every message gets faults, and not only one of each group."""
@@ -220,9 +220,11 @@ def explore(
     expect = experiment.expect.model_copy(update={"thresholds": []})
     changes = {"faults": operator_commands(experiment), "expect": expect, "seed": seed}
     experiment_toml = dump(experiment.model_copy(update=changes))
-    fault_free, durations = parse_once(experiment_toml)
+    fault_free, durations = load_with_durations(experiment_toml)
 
-    without_faults = try_schedule(ScheduleJob(experiment_toml, seed, schedule=(), occurrences=options.occurrences))
+    without_faults = try_schedule(
+        ScheduleJob(experiment_toml, seed, schedule=(), max_occurrences=options.max_occurrences)
+    )
     exploration = Exploration(fault_free, seed, experiment_toml, durations, without_faults)
     if without_faults.verdict == "pass":
         try:
@@ -343,9 +345,9 @@ class _Explorer:
         With `report_sites`, each result lists the sites that its run reached.
         """
         exploration = self._exploration
-        occurrences = self._options.occurrences if report_sites else 0
+        max_occurrences = self._options.max_occurrences if report_sites else 0
         jobs = (
-            ScheduleJob(exploration.experiment_toml, exploration.seed, schedule, occurrences)
+            ScheduleJob(exploration.experiment_toml, exploration.seed, schedule, max_occurrences)
             for schedule in schedules[:limit]
             if not self._is_over()
         )

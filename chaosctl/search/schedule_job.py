@@ -6,7 +6,7 @@ On request the result also lists the sites that the run reached, from which `exp
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -39,7 +39,7 @@ class ScheduleJob:
     experiment_toml: str
     seed: int
     schedule: Schedule
-    occurrences: int = 0
+    max_occurrences: int = 0
     """How many occurrences of each point and message to report in `ScheduleResult.reached`. 0 makes a run faster."""
 
 
@@ -65,43 +65,48 @@ class ScheduleResult:
 def try_schedule(job: ScheduleJob) -> ScheduleResult:
     """Simulate a schedule in memory. Only the verdict matters, so no metrics are computed."""
     started = time.process_time()
-    experiment, durations = parse_once(job.experiment_toml)
+    try:
+        result = _simulate(job)
+    except RunError as error:
+        result = ScheduleResult("unknown", str(error), is_suspected=True)  # The fault may have caused the error.
+    return replace(result, cpu_s=time.process_time() - started)
+
+
+@lru_cache(maxsize=8)  # All jobs of an exploration have the same text.
+def load_with_durations(experiment_toml: str) -> tuple[Experiment, FaultDurations]:
+    experiment = load(experiment_toml, catalogue())
+    return experiment, FaultDurations.of(experiment)
+
+
+def _simulate(job: ScheduleJob) -> ScheduleResult:
+    """Return the verdict of the last run, with the faults and sites of the first: a longer run only adds to its end."""
+    experiment, durations = load_with_durations(job.experiment_toml)
     faulty = with_schedule(experiment, job.schedule, durations)
     plan = make_plan(faulty, job.seed)
-    needs_sites = job.occurrences > 0
+    needs_sites = job.max_occurrences > 0
     needs = [need for name in plan.subject.check_names for need in load_check(name).needs]
     needs_messages = needs_sites or any(isinstance(need, MessageLog) for need in needs)
 
-    try:
-        recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_sites)
-        # A run may end before the system could recover. Only a longer run shows whether it would have.
-        for _ in range(MAX_EXTENSIONS):
-            longer = extend_plan(plan, verdict)
-            if longer is None:
-                break
-            plan = longer
-            _, verdict = judge_in_simulation(plan, messages_wanted=needs_messages)
-    except RunError as error:
-        return ScheduleResult("unknown", str(error), is_suspected=True)  # The fault may have caused the error.
+    first_recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_sites)
+    # A run may end before the system could recover. Only a longer run shows whether it would have.
+    last_plan = plan
+    for _ in range(MAX_EXTENSIONS):
+        longer = extend_plan(last_plan, verdict)
+        if longer is None:
+            break
+        last_plan = longer
+        _, verdict = judge_in_simulation(last_plan, messages_wanted=needs_messages)
 
     placed_fault_count = len(faulty.faults) - len(operator_commands(faulty))
     return ScheduleResult(
         verdict=verdict.verdict,
         why=verdict.why,
         is_suspected=verdict.is_suspected,
-        extended_experiment=None if plan.experiment is faulty else plan.experiment,
+        extended_experiment=None if last_plan is plan else last_plan.experiment,
         violated=tuple(name for name, check in verdict.checks.items() if check.result == "fail"),
-        missed=_count_effective_faults(recording) < placed_fault_count,
-        reached=tuple(reached_sites(recording, job.occurrences)) if needs_sites else (),
-        cpu_s=time.process_time() - started,
+        missed=_count_effective_faults(first_recording) < placed_fault_count,
+        reached=tuple(_reached_sites(first_recording, job.max_occurrences)) if needs_sites else (),
     )
-
-
-@lru_cache(maxsize=8)
-def parse_once(experiment_toml: str) -> tuple[Experiment, FaultDurations]:
-    """Parse an experiment once per worker, and return it with its fault durations."""
-    experiment = load(experiment_toml, catalogue())
-    return experiment, FaultDurations.of(experiment)
 
 
 def _count_effective_faults(recording: Recording) -> int:
@@ -112,10 +117,10 @@ def _count_effective_faults(recording: Recording) -> int:
 # The sites that a run reached.
 
 
-def reached_sites(recording: Recording, occurrences: int) -> list[ReachedSite]:
-    """Return the first `occurrences` of each point and message, in time order.
+def _reached_sites(recording: Recording, max_occurrences: int) -> list[ReachedSite]:
+    """Return the first `max_occurrences` of each point and message, in time order.
 
-    Faults can be active only from time 0, when the workload starts, until `load_end_ns`. Other sites are left out.
+    Faults can be active only from time 0 until `load_end_ns`. Other sites are left out.
     """
     end_ns = recording.info.load_end_ns
     reached_ns: dict[FaultSite, int] = {}
@@ -126,7 +131,7 @@ def reached_sites(recording: Recording, occurrences: int) -> list[ReachedSite]:
     counts_by_location: Counter[str] = Counter()
     sites = []
     for site, time_ns in sorted(reached_ns.items(), key=lambda entry: entry[1]):
-        if 0 <= time_ns < end_ns and counts_by_location[site.location] < occurrences:
+        if 0 <= time_ns < end_ns and counts_by_location[site.location] < max_occurrences:
             counts_by_location[site.location] += 1
             sites.append(ReachedSite(time_ns, site))
     return sites
@@ -142,7 +147,7 @@ def _point_sites(events: Sequence[EventRow]) -> Iterator[ReachedSite]:
 
 
 def _is_first_start(event: EventRow) -> bool:
-    """Return whether a node reports that it is ready, and has not been restarted. `incarnation` counts restarts."""
+    """Return whether a node reports that it is ready, and has not been restarted."""
     return event.event == Ready.event_name() and event.role == RUNNER and Ready.from_row(event).incarnation == 0
 
 

@@ -1,7 +1,7 @@
 """Fault schedules for `explore`: where a fault can be placed, and what it does there.
 
-A fault site is one occurrence of a message, or of a named point in a node's code, like a failpoint in FreeBSD's fail(9)
-or etcd's gofail. A schedule puts one fault at each of a few sites:
+A fault site is one occurrence of a message, or of a point, which is like a failpoint in FreeBSD's fail(9) or etcd's
+gofail. A schedule puts one fault at each of a few sites:
 
     drop prepare n1->n2#1, then stall at n1/voter.vote:pre#1
 
@@ -91,8 +91,30 @@ def faults_at(site: FaultSite) -> list[PlacedFault]:
     return [PlacedFault(site, action) for action in actions]
 
 
+def with_schedule(experiment: Experiment, schedule: Sequence[PlacedFault], durations: FaultDurations) -> Experiment:
+    """Return the experiment with its faults replaced by a schedule. Operator commands stay."""
+    tables = [table for fault in schedule for table in _fault_tables(fault, durations)]
+    return experiment.model_copy(update={"faults": [*operator_commands(experiment), *tables]})
+
+
+def operator_commands(experiment: Experiment) -> list[FaultTable]:
+    """Return the operator commands, such as one that promotes a standby.
+
+    A file lists them under `[[faults]]`. But they ask the system to do something, as the workload does, so every
+    schedule keeps them.
+    """
+    return [fault for fault in experiment.faults if isinstance(fault, Operator)]
+
+
+def describe_schedule(schedule: Sequence[PlacedFault], durations: FaultDurations) -> str:
+    """Return "drop prepare n1->n2#1, then stall at n1/voter.vote:pre#1 (750ms)"."""
+    if not schedule:
+        return "no fault at all"
+    return ", then ".join(_describe_fault(fault, durations) for fault in schedule)
+
+
 @lru_cache(maxsize=4096)  # Each fault recurs in many pairs.
-def fault_tables(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable, ...]:
+def _fault_tables(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable, ...]:
     """Translate a placed fault into `[[faults]]` tables. A late duplicate needs two: a delay and a duplicate."""
     site = fault.site
     fast, late = _exactly(durations.fast), _exactly(durations.late)
@@ -113,28 +135,6 @@ def fault_tables(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTa
             "stall": (Stall(when=point, duration=late),),
         }
     return tables[fault.action]
-
-
-def with_schedule(experiment: Experiment, schedule: Sequence[PlacedFault], durations: FaultDurations) -> Experiment:
-    """Return the experiment with its faults replaced by a schedule. Operator commands stay."""
-    tables = [table for fault in schedule for table in fault_tables(fault, durations)]
-    return experiment.model_copy(update={"faults": [*operator_commands(experiment), *tables]})
-
-
-def operator_commands(experiment: Experiment) -> list[FaultTable]:
-    """Return the operator commands, such as one that promotes a standby.
-
-    A file lists them under `[[faults]]`. But they ask the system to do something, as the workload does, so every
-    schedule keeps them.
-    """
-    return [fault for fault in experiment.faults if isinstance(fault, Operator)]
-
-
-def describe_schedule(schedule: Sequence[PlacedFault], durations: FaultDurations) -> str:
-    """Return "drop prepare n1->n2#1, then stall at n1/voter.vote:pre#1 (750ms)"."""
-    if not schedule:
-        return "no fault at all"
-    return ", then ".join(_describe_fault(fault, durations) for fault in schedule)
 
 
 def _describe_fault(fault: PlacedFault, durations: FaultDurations) -> str:

@@ -26,7 +26,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedule_job import ScheduleJob, parse_once, try_schedule
+from chaosctl.search.schedule_job import ScheduleJob, load_with_durations, try_schedule
 from chaosctl.search.schedules import faults_at
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.support.errors import RunError
@@ -116,7 +116,7 @@ def first_detection(job: MutationJob) -> str | None:
     """Describe the first run that detects a mutant, or return None if it survives."""
     mutant = job.mutant
     changed = {mutant.module: mutant.change.apply_to(source_of(mutant.module))}
-    parse_once.cache_clear()  # It has the pattern of the last job.
+    load_with_durations.cache_clear()  # It has the pattern of the last job.
     for name in mutant.patterns:
         try:
             pattern = build_pattern(name, changed)
@@ -201,7 +201,7 @@ def _explore_failures(name: str, experiment: Experiment, schedules: int) -> Iter
     """Try up to `schedules` single faults, spread evenly over all that `explore` would try."""
     text = dump(experiment)
     seed = experiment.seed or 0
-    undisturbed = try_schedule(ScheduleJob(text, seed, (), occurrences=1))
+    undisturbed = try_schedule(ScheduleJob(text, seed, (), max_occurrences=1))
     faults = [fault for _, place in undisturbed.reached for fault in faults_at(place)]
     stride = len(faults) // schedules + 1
     for fault in faults[::stride]:

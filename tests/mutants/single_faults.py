@@ -14,7 +14,7 @@ from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedule_job import ScheduleJob, ScheduleResult, parse_once, try_schedule
+from chaosctl.search.schedule_job import ScheduleJob, ScheduleResult, load_with_durations, try_schedule
 from chaosctl.search.schedules import PlacedFault, faults_at
 from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import PlantedBug, planted_bugs
@@ -73,12 +73,12 @@ def run_with_fault(experiment: str, fault: PlacedFault | None, bug: PlantedBug) 
 @contextmanager
 def _installed(bug: PlantedBug) -> Iterator[None]:
     """Install a bug. Clear the cache of parsed experiments before and after, because it holds their patterns."""
-    parse_once.cache_clear()
+    load_with_durations.cache_clear()
     try:
         with bug.installed():
             yield
     finally:
-        parse_once.cache_clear()
+        load_with_durations.cache_clear()
 
 
 def _text_with_bug(experiment: str, bug: PlantedBug) -> str:
@@ -90,14 +90,14 @@ def _text_with_bug(experiment: str, bug: PlantedBug) -> str:
 
 def _seed_of(text: str) -> int:
     """Return the seed that `explore` uses for this experiment."""
-    experiment, _ = parse_once(text)
+    experiment, _ = load_with_durations(text)
     return experiment.seed or 0
 
 
 def _try_each_fault(text: str) -> Iterator[tuple[PlacedFault | None, ScheduleResult]]:
     """Yield the run without a fault and, if that passes, a run with each single fault in the order of `explore`."""
     seed = _seed_of(text)
-    undisturbed = try_schedule(ScheduleJob(text, seed, (), occurrences=MAX_OCCURRENCES))
+    undisturbed = try_schedule(ScheduleJob(text, seed, (), max_occurrences=MAX_OCCURRENCES))
     yield None, undisturbed
     if undisturbed.verdict != "pass":
         return

@@ -8,7 +8,7 @@ from functools import cache
 
 import pytest
 
-from chaosctl.search.schedule_job import parse_once
+from chaosctl.search.schedule_job import load_with_durations
 from chaosctl.search.schedules import PlacedFault
 from tests.conftest import every_third, text_of
 from tests.mutants.single_faults import (
@@ -68,7 +68,7 @@ def test_every_variant_and_mutant_of_the_transactions_has_a_row():
 
 @pytest.mark.parametrize("experiment", EXPLORE_EXPERIMENTS)
 def test_delayed_messages_arrive_before_the_run_ends(experiment):
-    loaded, timing = parse_once(text_of(experiment))
+    loaded, timing = load_with_durations(text_of(experiment))
     assert timing.late < loaded.duration - FIRST_OPERATION_S
 
 

@@ -160,7 +160,7 @@ class FaultSearch:
             known_requests.add(request)
         short_plan = _in_turns(faults)
         short_plan += self._for_the_rest(by_target, short_plan, runner.client)
-        everything = _in_turns([list(each.everything(self._options.occurrences)) for each in by_target])
+        everything = _in_turns([list(each.everything(self._options.max_occurrences)) for each in by_target])
 
         short_plan = _kinds_in_turns(short_plan)
         rest = _kinds_in_turns([candidate for candidate in dict.fromkeys(everything) if candidate not in short_plan])
