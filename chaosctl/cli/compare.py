@@ -1,8 +1,5 @@
 """`chaosctl compare`: run several experiments, or variants of one, with the same seeds and tabulate the results.
 
-A *variant* is an experiment with some keys overridden: `--vary system.nodes=3,5` gives two. A *broken* variant selects
-a version of the pattern with a deliberate bug. Each variant becomes one column of the table.
-
 This module turns the options into columns, and prints and saves the result. `search/compare.py` runs the columns.
 """
 
@@ -39,9 +36,9 @@ from chaosctl.search.compare import (
     prepare_process_runs,
     simulate_job,
 )
+from chaosctl.search.compare_columns import ColumnSpec, list_columns
 from chaosctl.search.compare_document import as_document, describe_regressions, exit_code_of_regressions
 from chaosctl.search.dask_pool import simulation_pool
-from chaosctl.search.variants import Variant, list_variants
 from chaosctl.support.errors import BadInput, Diagnostic, ExitCode
 from chaosctl.support.user_code import is_user_file
 
@@ -97,20 +94,20 @@ def compare(
         raise BadInput("choose --json or --markdown, not both.")
     metrics = metrics or []
     _require_known_metrics(metrics)
-    has_other_variants = len(experiments) > 1 or broken or vary
-    if commands and (len(commands) == 1 or has_other_variants):
+    has_other_columns = len(experiments) > 1 or broken or vary
+    if commands and (len(commands) == 1 or has_other_columns):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
     loaded_experiments = [load_file(find_experiment(name), catalogue()) for name in experiments]
     systems = [experiment.system for experiment in loaded_experiments]
-    variants = list_variants(experiments, broken.split(",") if broken else [], vary or [], commands or [], systems)
+    specs = list_columns(experiments, broken.split(",") if broken else [], vary or [], commands or [], systems)
 
     is_simulated = all(map(_can_simulate, loaded_experiments)) if simulate is None else simulate
     if dask is not None and not is_simulated:
         raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
     runtime = "simulation" if is_simulated else "processes"
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
-    columns = _load_columns(variants, overrides or [], simulate=is_simulated)
+    columns = _load_columns(specs, overrides or [], simulate=is_simulated)
     comparison = Comparison(columns, seed_range, runtime)
 
     folder = _run_columns(comparison, results, dask)
@@ -169,18 +166,18 @@ def _require_known_metrics(names: Sequence[str]) -> None:
         raise BadInput(diagnostics)
 
 
-def _load_columns(variants: Sequence[Variant], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
-    """Load one column per variant. Raises BadInput with the errors of all of them."""
+def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
+    """Load the experiment of each column. Raises BadInput with the errors of all of them."""
     columns: list[Column] = []
-    diagnostics: dict[Diagnostic, None] = {}  # An ordered set: variants of one file repeat its errors.
-    for variant in variants:
-        column_overrides = (*overrides, *variant.overrides)
+    diagnostics: dict[Diagnostic, None] = {}  # An ordered set: columns of one file repeat its errors.
+    for spec in specs:
+        column_overrides = (*overrides, *spec.overrides)
         try:
-            plan = load_plan(find_experiment(variant.experiment), seed=0, overrides=column_overrides, simulate=simulate)
+            plan = load_plan(find_experiment(spec.experiment), seed=0, overrides=column_overrides, simulate=simulate)
         except BadInput as error:
             diagnostics |= dict.fromkeys(error.diagnostics)
         else:
-            columns.append(Column(variant.label, column_overrides, plan.experiment))
+            columns.append(Column(spec.label, column_overrides, plan.experiment))
     if diagnostics:
         raise BadInput(list(diagnostics))
     return columns

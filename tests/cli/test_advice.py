@@ -32,7 +32,7 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/sweep_text.py": "sweep",
     "search/application/": "explore",
     "search/dask_pool.py": "sweep explore compare",
-    "search/variants.py": "compare",
+    "search/compare_columns.py": "compare",
 }
 """The commands that print the messages of a file or folder. Any command may print the others."""
 

@@ -21,7 +21,7 @@ from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.variants import list_variants
+from chaosctl.search.compare_columns import list_columns
 from chaosctl.support.errors import ExitCode
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
 from tests.conftest import IS_FULL
@@ -130,7 +130,7 @@ def test_tables_match_their_commands(table):
     if IS_FULL:
         assert list(table.written) == table.today(), HOW_TO_UPDATE
     options = _options_of_compare(write_tables.arguments(table.command)[1:])
-    columns = list_variants(options["experiments"], [], options["vary"] or [])
+    columns = list_columns(options["experiments"], [], options["vary"] or [])
     printed_metrics = set(options["metrics"])
     assert {place.split("/")[0] for _, place in table.rows} <= printed_metrics, "the command does not print this row"
     header, _, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.written)

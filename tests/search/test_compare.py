@@ -17,9 +17,9 @@ from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns, prepare_process_runs
+from chaosctl.search.compare_columns import list_columns
 from chaosctl.search.compare_document import as_document
 from chaosctl.search.pool import JobFailure
-from chaosctl.search.variants import list_variants
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.units import NS_PER_S
 from tests.analysis.checks.recording_builder import RecordingBuilder
@@ -77,7 +77,7 @@ def arguments(tmp_path):
 
 
 def test_experiments_variants_and_values_multiply():
-    columns = list_variants(["a/one.toml", "two"], ["bad"], ["workload.clients=1,4", "duration=50ms,1s"])
+    columns = list_columns(["a/one.toml", "two"], ["bad"], ["workload.clients=1,4", "duration=50ms,1s"])
     assert len(columns) == 2 * 2 * 2 * 2
     assert label_text(columns[0].label) == "one correct clients=1 duration=50ms"
     assert label_text(columns[-1].label) == "two bad clients=4 duration=1s"
@@ -85,14 +85,14 @@ def test_experiments_variants_and_values_multiply():
 
 
 def test_equal_stems_get_distinct_labels():
-    assert [column.label for column in list_variants(["paxos/lossy", "two-phase-commit/lossy"], [], [])] == [
+    assert [column.label for column in list_columns(["paxos/lossy", "two-phase-commit/lossy"], [], [])] == [
         label("paxos/lossy"),
         label("two-phase-commit/lossy"),
     ]
 
 
 def test_a_value_with_commas_in_it_is_one_value():
-    columns = list_variants(["a"], [], ['system.roles.voter=["n1", "n2"],["n1"]'])
+    columns = list_columns(["a"], [], ['system.roles.voter=["n1", "n2"],["n1"]'])
     assert [column.overrides for column in columns] == [
         ('system.roles.voter=["n1", "n2"]',),
         ('system.roles.voter=["n1"]',),
@@ -102,7 +102,7 @@ def test_a_value_with_commas_in_it_is_one_value():
 @pytest.mark.parametrize("text", ["workload.clients", "workload.clients=", "=1,2"])
 def test_a_key_without_values_is_refused(text):
     with pytest.raises(BadInput):
-        list_variants(["a"], [], [text])
+        list_columns(["a"], [], [text])
 
 
 def test_columns_take_turns_with_the_same_seeds():

@@ -10,8 +10,8 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from chaosctl.search.compare_columns import list_columns
 from chaosctl.search.compare_document import describe_regressions, exit_code_of_regressions
-from chaosctl.search.variants import list_variants
 from chaosctl.support.errors import BadInput, ExitCode
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -66,7 +66,7 @@ def test_new_failure_or_lower_availability_is_worse(old, new, rating, code):
 
 
 def test_command_is_split_without_a_shell():
-    column = list_variants(["x.toml"], broken=[], varied=[], commands=["./new --name 'a b' $(rm)"])[0]
+    column = list_columns(["x.toml"], broken=[], varied=[], commands=["./new --name 'a b' $(rm)"])[0]
     assert column.overrides == ('system.command=["./new", "--name", "a b", "$(rm)"]',)
 
 

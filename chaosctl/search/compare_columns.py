@@ -1,14 +1,13 @@
-"""Turn the options of `chaosctl compare` into variants of an experiment. Each is one column of the result's table.
+"""Turn the options of `chaosctl compare` into the columns of its table.
 
 Each option is a dimension: experiments, commands, broken variants, or the values of a key. The columns are the
 Cartesian product of all dimensions.
 
 For example, `--broken no-retry --vary system.nodes=3,5` gives four columns: the correct system and the broken variant,
-each with 3 and with 5 nodes. A broken variant is a built-in pattern with a deliberate bug.
+each with 3 and with 5 nodes.
 """
 
 import shlex
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import product
@@ -28,38 +27,38 @@ CORRECT_LABEL = "correct"
 
 
 @dataclass(frozen=True)
-class Variant:
-    """One column: an experiment's name or path, overrides as for `--set`, and a label with a part for each choice."""
+class ColumnSpec:
+    """What a column runs: an experiment's name or path, with overrides as for `--set`. Each choice labels it."""
 
     experiment: str
-    overrides: tuple[str, ...] = ()
-    label: tuple[LabelPart, ...] = ()
+    overrides: tuple[str, ...]
+    label: tuple[LabelPart, ...]
 
 
 @dataclass(frozen=True)
 class _Choice:
-    """One alternative that an option offers, such as `system.nodes=5`."""
+    """One alternative that an option offers, such as `system.nodes=5`. The table shows its `name` beside `key`."""
 
-    overrides: tuple[str, ...]
-    label: LabelPart
+    name: str
+    overrides: tuple[str, ...] = ()
+    key: str = ""
 
 
 _Dimension = list[_Choice]
 """The alternatives of one option. A column takes one from each dimension."""
 
 
-def list_variants(
+def list_columns(
     experiments: Sequence[str],
     broken: Sequence[str],
     varied: Sequence[str],
     commands: Sequence[str] = (),
     systems: Sequence[SystemTable] = (),
-) -> list[Variant]:
+) -> list[ColumnSpec]:
     """Return the columns in order, or raise BadInput.
 
-    `broken` names broken variants, which follow a column for the correct system. `varied` has entries such as
-    `workload.clients=1,4,16`. `commands` are the old and new versions of a user's program. `systems` are the tables of
-    the experiments, which tell what these must override.
+    `broken`, `varied` and `commands` are the values of --broken, --vary and --command. `systems` has the `[system]`
+    table of each experiment. It shows which key holds the user's program, and whether a file is already broken.
     """
     dimensions: list[_Dimension] = []
     if commands:
@@ -70,36 +69,35 @@ def list_variants(
         dimensions.append(_broken_dimension(broken, is_broken=any(system.broken for system in systems)))
     dimensions += _key_dimensions(varied)
 
-    variants = []
-    for plain_variant in _plain_variants(experiments):
-        variants += [_with_choices(plain_variant, choices) for choices in product(*dimensions)]
-    return variants
+    columns = []
+    for experiment, choices in product(experiments, product(*dimensions)):
+        is_named = len(experiments) > 1 or not choices  # A single experiment is named only if nothing else is.
+        parts = (_Choice(_short_name(experiment, experiments)), *choices) if is_named else choices
+        overrides = tuple(override for choice in choices for override in choice.overrides)
+        label = tuple(LabelPart(key=part.key, value=part.name) for part in parts)
+        columns.append(ColumnSpec(experiment, overrides, label))
+    return columns
 
 
-def _plain_variants(names: Sequence[str]) -> list[Variant]:
-    """Return one variant per experiment, labelled with its stem, or with its path if the stem is ambiguous."""
-    if len(names) == 1:  # All columns share it, so it needs no label.
-        return [Variant(names[0])]
-    stems = Counter(Path(name).stem for name in names)
-    variants = []
-    for name in names:
-        stem = Path(name).stem
-        text = stem if stems[stem] == 1 else name.removesuffix(".toml")
-        variants.append(Variant(name, label=_label(text)))
-    return variants
+def _short_name(experiment: str, experiments: Sequence[str]) -> str:
+    """Return the stem of an experiment, or its path if another one has the same stem."""
+    stem = Path(experiment).stem
+    is_unique = sum(Path(other).stem == stem for other in experiments) == 1
+    return stem if is_unique else experiment.removesuffix(".toml")
 
 
 def _command_dimension(commands: Sequence[str], key: str) -> _Dimension:
     """Return one choice per command, labelled "old", "new", "new 2" and so on."""
     labels = ["old", "new", *(f"new {number}" for number in range(2, len(commands)))]
-    return [_choice(label, f"{key}={_argv_as_toml(command)}") for label, command in zip(labels, commands, strict=False)]
+    overrides = [f"{key}={_argv_as_toml(command)}" for command in commands]
+    return [_Choice(label, (override,)) for label, override in zip(labels, overrides, strict=False)]
 
 
 def _broken_dimension(names: Sequence[str], *, is_broken: bool) -> _Dimension:
     """Return the correct system, followed by its broken variants."""
-    broken = [_choice(name, f'system.broken="{name}"', *EXPECT_FAILURE) for name in names]
+    broken = [_Choice(name, (f'system.broken="{name}"', *EXPECT_FAILURE)) for name in names]
     repairs = ('system.broken=""', 'expect.verdict="pass"', "expect.violates=[]") if is_broken else ()
-    return [_choice(CORRECT_LABEL, *repairs), *broken]
+    return [_Choice(CORRECT_LABEL, repairs), *broken]
 
 
 def _key_dimensions(varied: Sequence[str]) -> list[_Dimension]:
@@ -109,17 +107,8 @@ def _key_dimensions(varied: Sequence[str]) -> list[_Dimension]:
     dimensions = []
     for text, key, suffix in zip(varied, keys, suffixes, strict=True):
         label = key if suffixes.count(suffix) > 1 else suffix
-        dimensions.append([_choice(value, f"{key}={value}", key=label) for value in _split_values(text)])
+        dimensions.append([_Choice(value, (f"{key}={value}",), key=label) for value in _split_values(text)])
     return dimensions
-
-
-def _choice(value: str, *overrides: str, key: str = "") -> _Choice:
-    """Return a choice that is labelled with `value`, and with `key` if it has one."""
-    return _Choice(overrides, LabelPart(key=key, value=value))
-
-
-def _label(value: str) -> tuple[LabelPart]:
-    return (LabelPart(key="", value=value),)
 
 
 def _split_values(text: str) -> list[str]:
@@ -143,13 +132,3 @@ def _argv_as_toml(command: str) -> str:
     if not words:
         raise BadInput("--command: must not be empty.")
     return toml_text(words)
-
-
-def _with_choices(plain_variant: Variant, choices: Sequence[_Choice]) -> Variant:
-    """Return the column of an experiment with one choice from each dimension."""
-    experiment = plain_variant.experiment
-    overrides = tuple(override for choice in choices for override in choice.overrides)
-    label = (*plain_variant.label, *(choice.label for choice in choices))
-    if not label:  # There is only this column.
-        label = _label(Path(experiment).stem)
-    return Variant(experiment, overrides, label)
