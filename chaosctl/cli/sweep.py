@@ -31,13 +31,12 @@ from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.reports.ci import github, markdown
 from chaosctl.reports.searches import sweep_text
-from chaosctl.reports.searches.sweep_text import progress_line
 from chaosctl.runner.planning import load_plans
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import JobRunner, core_count
 from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_seed
-from chaosctl.search.sweep import Sweep, SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
+from chaosctl.search.sweep import SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
 from chaosctl.support.errors import ExitCode
 
@@ -138,7 +137,7 @@ def _sweep_experiment(
 ) -> ExitCode:
     """Sweep one experiment, record its failed runs, and print the summary."""
     with interruptible(), ProgressLine() as line:
-        result = run_sweep(experiment, options, pool, results, lambda state: line.show(_progress_text(state)))
+        result = run_sweep(experiment, options, pool, results, lambda state: line.show(state.progress))
     folders = keep_failures(result, results)
     document = as_document(result, folders)
     _print_document(document, sweep_text.render, as_json=as_json)
@@ -181,11 +180,3 @@ def _print_document(document: Mapping[str, Any], render: Callable[..., str], *, 
         print_json(document)
     else:
         typer.echo(render(document, stdout_symbols(), terminal_width()) + "\n")
-
-
-def _progress_text(state: Sweep) -> str:
-    counts = {"seeds": len(state.results), "failures": state.failure_count}
-    # Seeds that an earlier, interrupted sweep had finished took none of this sweep's time.
-    seeds_per_second = (len(state.results) - state.resumed_count) / state.wall_s
-    speedup = state.simulated_s / state.wall_s
-    return progress_line(state.experiment.name, counts, seeds_per_second, speedup)

@@ -103,6 +103,13 @@ class Sweep:
         """The seeds with a finding that was neither cleared nor confirmed."""
         return [result.seed for result in self.results if result.is_suspected]
 
+    @property
+    def progress(self) -> str:
+        """One line for the progress display."""
+        new_seeds = len(self.results) - self.resumed_count  # The resumed ones took none of this sweep's time.
+        speed = f"{new_seeds / self.wall_s:,.1f} seeds/s, {self.simulated_s / self.wall_s:,.0f} simulated s per second"
+        return f"{self.experiment.name}: {len(self.results):,} seeds, {self.failure_count:,} failures; {speed}"
+
     def failure_groups(self) -> dict[str, list[SeedResult]]:
         """Group the failures by the checks that they violate, the largest group first."""
         grouped: dict[str, list[SeedResult]] = {}

@@ -14,7 +14,7 @@ and options.
 Metrics are keyed by name, phase and slice: "availability/faults/majority" is the availability during faults on the
 majority side of a partition. The phase "all" is the whole run.
 
-This module also renders a sweep's progress line, and the result of `--check-determinism`, which runs each seed twice.
+This module also renders the result of `--check-determinism`, which runs each seed twice.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -75,12 +75,6 @@ def render_determinism(document: Mapping[str, Any], symbols: Symbols, width: int
         lines += [f"    {title:<7} {printable(first[title], width - 12)}" for title in ("before", "first", "second")]
         lines.append(f"  seeds that differ: {', '.join(str(entry['seed']) for entry in differences[:MAX_SEEDS])}")
     return "\n".join(lines)
-
-
-def progress_line(experiment: str, counts: Mapping[str, int], seeds_per_s: float, simulated_s_per_s: float) -> str:
-    """Return one line for the progress display. `counts` maps labels to numbers."""
-    totals = ", ".join(f"{count:,} {what}" for what, count in counts.items())
-    return f"{experiment}: {totals}; {seeds_per_s:,.1f} seeds/s, {simulated_s_per_s:,.0f} simulated s per second"
 
 
 def headline(document: SweepDocument, symbols: Symbols) -> Headline:
