@@ -46,7 +46,7 @@ def explore_application(
     run = run_on_processes(plan, results_folder, search=search.run)
     assert run.folder is not None, "a run on processes has a folder"
 
-    result = _Result(application, run, Confirmation(application, run.folder, progress))
+    result = _Examination(application, run, Confirmation(application, run.folder, progress))
     suspects = application.suspects(list(search.trials), trials_of(run.recording))
     result.examine(suspects)
 
@@ -89,7 +89,7 @@ def explore_application(
     return exploration
 
 
-class _Result:
+class _Examination:
     """Turns the suspects of a search into findings, unless they are accepted or their work was only late."""
 
     def __init__(self, application: ApplicationFile, search_run: RunResult, confirmation: Confirmation) -> None:
@@ -112,10 +112,10 @@ class _Result:
             confirmation.repeat(groups)
 
         # With more time, a suspect may have shown another symptom. So the confirmed ones are grouped again.
-        faults_by_suspect = {suspect.position: groups[cause] for cause, suspect in confirmation.confirmed.items()}
+        groups_by_position = {suspect.position: groups[cause] for cause, suspect in confirmation.confirmed.items()}
         confirmed = [suspect for suspect in confirmation.confirmed.values() if not self._count_if_accepted(suspect)]
         for cause, group in group_by_cause(confirmed).items():
-            others = [other for suspect in group for other in faults_by_suspect[suspect.position]]
+            others = [other for suspect in group for other in groups_by_position[suspect.position]]
             subjects = cause.subjects.union(
                 *(other.cause.subjects for other in others if other.cause.name == cause.name)
             )
@@ -217,7 +217,7 @@ def _unexplained_checks(run: RunResult, suspects: list[Suspect]) -> list[CheckRe
 
 
 def _decide_verdict(
-    result: _Result, checks: list[CheckResult], gaps: list[str], tried: int
+    result: _Examination, checks: list[CheckResult], gaps: list[str], tried: int
 ) -> tuple[Literal["pass", "fail", "unknown"], str]:
     """Return the worst verdict with its reason. A gap prevents a pass."""
     findings = result.findings

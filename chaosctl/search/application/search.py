@@ -98,18 +98,10 @@ class FaultSearch:
             yield f"{count_text(untried, 'trial')} did not run, because {self._why_stopped}."
         yield from self._gaps
 
-        # A read may be missed because a cache has it. But each kind of commit, and of race, must have been tried.
-        def subject_of(candidate: Candidate) -> object:
-            return dict(candidate.keys).get("race") or (
-                candidate.site and candidate.site.commits and candidate.site.group
-            )
-
-        tried = {
-            (candidate.request, subject_of(candidate)) for candidate, trial in self.trials.items() if not trial.missed
-        }
+        covered = {_required_test(candidate) for candidate, trial in self.trials.items() if not trial.missed}
         for candidate, trial in self.trials.items():
-            if subject_of(candidate) and (candidate.request, subject_of(candidate)) not in tried:
-                tried.add((candidate.request, subject_of(candidate)))
+            if (test := _required_test(candidate)) and test not in covered:
+                covered.add(test)  # One sentence is enough for all its trials.
                 yield f"A trial did not happen: {candidate}. The reason: {trial.missed}."
 
     def _reason_to_stop(self, runner: Trials) -> str | None:
@@ -153,13 +145,13 @@ class FaultSearch:
         for each in by_target:
             # A scenario may send the same request in several steps. Only what comes together with it differs then.
             request = each.target.label, frozenset(site.message for site in each.sites)
-            races = [
-                race for race in each.races() if request not in known_requests or ("race", "together") in race.keys
-            ]
-            faults.append([*(each.faults() if request not in known_requests else ()), *races])
+            if request in known_requests:
+                faults.append([race for race in each.races() if ("race", "together") in race.keys])
+            else:
+                faults.append([*each.faults(), *each.races()])
             known_requests.add(request)
         short_plan = _in_turns(faults)
-        short_plan += self._for_the_rest(by_target, short_plan, runner.client)
+        short_plan += self._minimum_trials(by_target, short_plan, runner.client)
         everything = _in_turns([list(each.everything(self._options.max_occurrences)) for each in by_target])
 
         short_plan = _kinds_in_turns(short_plan)
@@ -208,8 +200,10 @@ class FaultSearch:
             self._gaps += _unreachable_writes(target, samples, sites.values(), sampler.client)
         return list(sites.values())
 
-    def _for_the_rest(self, by_target: list[Candidates], plan: list[Candidate], client: TrialClient) -> list[Candidate]:
-        """Return what every link and service gets at least. Labels choose where to aim, and spare nothing."""
+    def _minimum_trials(
+        self, by_target: list[Candidates], plan: list[Candidate], client: TrialClient
+    ) -> list[Candidate]:
+        """Return the trials to add to `plan`, so that every link is reset and every service crashes at least once."""
         if not by_target:
             return []
         system = self._plan.experiment.system
@@ -266,6 +260,18 @@ class FaultSearch:
         if listed := sorted(names):
             more = f", and {len(listed) - MAX_NAMED} more" if len(listed) > MAX_NAMED else ""
             self.notes.append(f"{heading}: {', '.join(listed[:MAX_NAMED])}{more}.")
+
+
+def _required_test(candidate: Candidate) -> tuple[str, object] | None:
+    """Return the request of a trial with its kind of race or of commit. A pass needs one trial of each such pair.
+
+    Other trials give None. They may be missed, for example because a cache has answered the read.
+    """
+    if race := dict(candidate.keys).get("race"):
+        return candidate.request, race
+    if candidate.site and candidate.site.commits:
+        return candidate.request, candidate.site.group
+    return None
 
 
 def _messages_of(target: Target, sample: Sample) -> list[LabelledMessage]:
