@@ -262,23 +262,31 @@ def _join_earlier_row(rows: list[Step], step: Step) -> bool:
 
 
 def _joined(row: Step, step: Step) -> Step | None:
-    rank = min(row.rank, step.rank)
+    """Return one step that stands for both, or None if they need two rows."""
     if isinstance(row, Note) and isinstance(step, Note):
-        is_same = (
-            row.text == step.text
-            and row.lifelines
-            and (row.is_evidence == step.is_evidence or row.lifelines == step.lifelines)
-        )
-        lifelines = tuple(dict.fromkeys(row.lifelines + step.lifelines))
-        is_again = len(lifelines) == len(row.lifelines) and step.time_ns > row.time_ns
-        return (
-            replace(row, lifelines=lifelines, is_evidence=row.is_evidence or step.is_evidence, rank=rank)
-            if is_same and not is_again
-            else None
-        )
-    if not (isinstance(row, Arrow) and isinstance(step, Arrow)) or (row.label, row.remark) != (step.label, step.remark):
+        return _joined_notes(row, step)
+    if isinstance(row, Arrow) and isinstance(step, Arrow):
+        return _joined_arrows(row, step)
+    return None
+
+
+def _joined_notes(row: Note, step: Note) -> Note | None:
+    if row.text != step.text or not row.lifelines:
         return None
-    row = replace(row, rank=rank)
+    if row.is_evidence != step.is_evidence and row.lifelines != step.lifelines:
+        return None  # The row would mark a node that is no part of the evidence.
+    lifelines = tuple(dict.fromkeys(row.lifelines + step.lifelines))
+    if len(lifelines) == len(row.lifelines) and step.time_ns > row.time_ns:
+        return None  # The same node did it again.
+    return replace(
+        row, lifelines=lifelines, is_evidence=row.is_evidence or step.is_evidence, rank=min(row.rank, step.rank)
+    )
+
+
+def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
+    if (row.label, row.remark) != (step.label, step.remark):
+        return None
+    row = replace(row, rank=min(row.rank, step.rank))
     if row.senders == step.senders and step.receivers[0] not in row.receivers:
         return replace(row, receivers=row.receivers + step.receivers, lost=row.lost | step.lost)
     if row.receivers == step.receivers and row.lost == step.lost and step.senders[0] not in row.senders:
