@@ -35,7 +35,7 @@ class Option(msgspec.Struct):
 
 
 class Triggers(msgspec.Struct):
-    """What the `when` of a fault can wait for. A point is a named place in a role's code, here a write to disk."""
+    """What the `when` of a fault can wait for. The points are only those of writes to disk."""
 
     message: list[str]
     event: list[str]

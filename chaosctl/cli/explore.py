@@ -1,8 +1,5 @@
 """`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment.
 
-A point is a named place in a role's code, such as just before a disk write. A schedule is the fault, or pair of
-faults, of one run.
-
 There are two searches. A pattern is simulated once per schedule, on all cores. An application cannot be simulated. It
 runs on real processes, and gets one fault at a time.
 """

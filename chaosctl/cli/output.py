@@ -7,9 +7,10 @@ In GitHub Actions, an *annotation* is a line of output such as `::error file=raf
 at that line of the file. The *job summary* is Markdown that GitHub shows on the page of the workflow run.
 """
 
+import os
 import shutil
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,9 +22,6 @@ from chaosctl.support.errors import ExitCode
 
 if TYPE_CHECKING:
     from chaosctl.analysis.history.files.findings import BaselineComparison
-
-import os
-from collections.abc import Iterable
 
 MIN_COLUMNS = 60
 

@@ -6,11 +6,7 @@ show the hints below the reasons for the verdict:
     n2 wrote to stderr: KeyError: 'messages'
     Clients waited 0.5 s before the final reads. To wait longer, use `settle`.
 
-Only a user's own program gets hints. The protocols that come with chaosctl (patterns) do not. Such a program is a set
-of Maelstrom nodes, a service such as a database, or an application that consists of several services.
-
-When the workload has ended, the clients stay silent for the time `settle`, so that the nodes can converge. Then they
-read the data once more. These are the final reads.
+Only a user's own program gets hints. The protocols that come with chaosctl (patterns) do not.
 """
 
 import json

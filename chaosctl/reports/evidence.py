@@ -8,8 +8,7 @@ A check's evidence is a list of findings, each a sentence with a time. All repor
     next       chaosctl report --transcript --from 0ms --to 4501ms raft
 
 The faults are those that the sequence diagram shows. The command prints the log around the *decisive* moment: that of
-the last finding before the final reads. Those are the reads that clients make after the workload has ended. They come
-when no fault is active any more, and only reveal damage that was done earlier.
+the last finding before the final reads. Those only reveal damage that was done earlier.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,4 @@
-"""The fault table of a stepwise run, which applies one fault at a time and waits for the system to recover.
+"""The fault table of a stepwise run.
 
 Each row says what the clients saw from the start of a fault until the recovery:
 

@@ -48,7 +48,7 @@ class Story(msgspec.Struct, frozen=True):
     description: str
     """The first paragraph of the description in the experiment file."""
     steps: tuple[StepRow, ...]
-    """For a stepwise run, which applies one fault at a time: headings, then a row per fault. Otherwise empty."""
+    """For a stepwise run: headings, then a row per fault. Otherwise empty."""
     not_tried: tuple[str, ...]
     """Sentences about the faults and operations that the run left out."""
     metrics: tuple[Highlight, ...]

@@ -206,7 +206,7 @@ def problem_lines(run: StoredRun) -> list[str]:
         if fault.phase == "never":
             lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
         elif fault.phase == "healed" and not fault.touched and not run.recording.info.is_stepwise:
-            # A stepwise run, which applies one fault at a time, has its own list of faults that were not tried.
+            # A stepwise run has its own list of faults that were not tried.
             lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
     by_node = run.metadata.get("problems") or {}
     if isinstance(by_node, dict):

@@ -29,7 +29,7 @@ KEYS_TO_RESET: tuple[KeyPath, ...] = (
 MINIMUM_BY_KEY: dict[KeyPath, float] = {
     ("system", "nodes"): 1,
     ("duration",): 0.001,
-    ("grace",): 0.001,  # How long the workload continues after the faults have ended.
+    ("grace",): 0.001,
     ("workload", "rate"): 1.0,
     ("workload", "clients"): 1,
 }

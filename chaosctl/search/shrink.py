@@ -253,8 +253,8 @@ class _Shrinker:
 def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
     """Return the experiment with which shrinking begins.
 
-    The grace period is how long the workload continues after the faults. Most files leave it to a default, but only a
-    value in the experiment can shrink, so we write it in. Thresholds that were met are no part of the failure, and go.
+    Most files leave the grace period to a default, but only a value in the experiment can shrink, so we write it in.
+    Thresholds that were met are no part of the failure, and go.
     """
     expect = plan.experiment.expect
     thresholds = [threshold for threshold in expect.thresholds if threshold.metric in violated]

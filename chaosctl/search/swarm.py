@@ -6,7 +6,7 @@ Most bugs need few faults, but these must fit together. So the draws are biased:
 - A seed keeps only a few of the faults.
 - They often begin soon after one another, and hit the same node.
 - A repeated fault often begins again just after it has ended, while the system recovers.
-- A crash often comes at a *point*, a named step in a node's code, such as the one between a sync and a reply.
+- A crash often comes at a point, such as the one between a sync and a reply.
 - A link fault often hits every message of one type or node.
 
 The faults are drawn from one random stream. If you add, remove or reorder a draw, every seed gets other faults.

@@ -143,8 +143,7 @@ class _Screen:
     def _progress_text(self) -> str:
         plan = self._conductor.plan
         elapsed_s = self._conductor.journal.now_ns() / NS_PER_S
-        # The grace period follows the faults, so that the system can recover. A stepwise run also waits for a recovery
-        # after each single fault, and nobody knows in advance how long that takes.
+        # Nobody knows in advance how long the recoveries of a stepwise run take.
         recoveries = " plus recoveries" if plan.experiment.stepwise else ""
         return f"{elapsed_s:5.1f} of {plan.experiment.duration + plan.grace_s:.1f} s{recoveries}"
 
