@@ -1,8 +1,5 @@
 """`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment.
 
-A point is a named place in a role's code, such as just before a disk write. A schedule is the fault, or pair of
-faults, of one run.
-
 There are two searches. A pattern is simulated once per schedule, on all cores. An application cannot be simulated. It
 runs on real processes, and gets one fault at a time.
 """
@@ -31,7 +28,7 @@ from chaosctl.search.application.explore import explore_application
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.explore import ExploreOptions, as_document, write_files
 from chaosctl.search.explore import explore as explore_schedules
-from chaosctl.search.schedules import try_schedule
+from chaosctl.search.schedule_job import try_schedule
 from chaosctl.support.errors import BadInput
 
 

@@ -84,10 +84,10 @@ def check_lines(run: StoredRun) -> list[ResultLine]:
 def threshold_lines(run: StoredRun) -> list[ResultLine]:
     """Return each threshold with its measured value, in the order of the experiment file."""
     results = run.verdict.thresholds if run.verdict is not None else []
-    return [ResultLine(one.result, _threshold_name(one), _threshold_text(run, one)) for one in results]
+    return [ResultLine(one.result, threshold_name(one), _threshold_text(run, one)) for one in results]
 
 
-def _threshold_name(threshold: ThresholdResult) -> str:
+def threshold_name(threshold: ThresholdResult) -> str:
     """Return "availability", or with a scope "availability (faults, minority, write)"."""
     metric = join_nonempty(" ", threshold.metric, threshold.type)
     phase = "" if threshold.phase == "all" else threshold.phase
@@ -206,7 +206,7 @@ def problem_lines(run: StoredRun) -> list[str]:
         if fault.phase == "never":
             lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
         elif fault.phase == "healed" and not fault.touched and not run.recording.info.is_stepwise:
-            # A stepwise run, which applies one fault at a time, has its own list of faults that were not tried.
+            # A stepwise run has its own list of faults that were not tried.
             lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
     by_node = run.metadata.get("problems") or {}
     if isinstance(by_node, dict):

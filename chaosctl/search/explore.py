@@ -26,18 +26,14 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.node.seeds import random_stream
 from chaosctl.search.pool import JobFailure, JobRunner
+from chaosctl.search.schedule_job import ReachedSite, ScheduleJob, ScheduleResult, load_with_durations, try_schedule
 from chaosctl.search.schedules import (
     FaultDurations,
     PlacedFault,
-    ReachedSite,
     Schedule,
-    ScheduleJob,
-    ScheduleResult,
     describe_schedule,
     faults_at,
     operator_commands,
-    parse_once,
-    try_schedule,
     with_schedule,
 )
 from chaosctl.support.errors import ExitCode
@@ -56,7 +52,7 @@ class ExploreOptions:
     limit: int | None = None
     """The number of schedules to try at most."""
     seconds: float | None = None
-    occurrences: int = 3
+    max_occurrences: int = 3
     """Faults are placed only at the first few occurrences of each point and message."""
     is_thorough: bool = False
     """For an application: whether every message gets faults, and not only one of each group."""
@@ -144,13 +140,14 @@ class Exploration:
         if expect.verdict == "fail":
             if any(set(expect.violates) <= set(violated) for violated in failures):
                 return ExitCode.PASSED
-            return ExitCode.UNKNOWN if self.suspected or self.is_cut_short else ExitCode.REGRESSED
+            is_decided = self.without_faults.violated or self._is_conclusive()
+            return ExitCode.REGRESSED if is_decided else ExitCode.UNKNOWN
         if failures:
             return ExitCode.REGRESSED
         return ExitCode.PASSED if self._is_conclusive() else ExitCode.UNKNOWN
 
     def _is_conclusive(self) -> bool:
-        """Return whether finding no counterexample counts as a pass.
+        """Return whether the exploration rules out the failures that it has not found.
 
         Every schedule must have been tried, at least one must have passed, and no run may be suspected of a bug.
         A few other unknown verdicts are tolerated.
@@ -223,9 +220,11 @@ def explore(
     expect = experiment.expect.model_copy(update={"thresholds": []})
     changes = {"faults": operator_commands(experiment), "expect": expect, "seed": seed}
     experiment_toml = dump(experiment.model_copy(update=changes))
-    fault_free, durations = parse_once(experiment_toml)
+    fault_free, durations = load_with_durations(experiment_toml)
 
-    without_faults = try_schedule(ScheduleJob(experiment_toml, seed, schedule=(), occurrences=options.occurrences))
+    without_faults = try_schedule(
+        ScheduleJob(experiment_toml, seed, schedule=(), max_occurrences=options.max_occurrences)
+    )
     exploration = Exploration(fault_free, seed, experiment_toml, durations, without_faults)
     if without_faults.verdict == "pass":
         try:
@@ -346,9 +345,9 @@ class _Explorer:
         With `report_sites`, each result lists the sites that its run reached.
         """
         exploration = self._exploration
-        occurrences = self._options.occurrences if report_sites else 0
+        max_occurrences = self._options.max_occurrences if report_sites else 0
         jobs = (
-            ScheduleJob(exploration.experiment_toml, exploration.seed, schedule, occurrences)
+            ScheduleJob(exploration.experiment_toml, exploration.seed, schedule, max_occurrences)
             for schedule in schedules[:limit]
             if not self._is_over()
         )

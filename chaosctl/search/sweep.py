@@ -1,7 +1,7 @@
 """Run one experiment with many seeds, group the failures, and estimate the failure rate.
 
-A `SeedsLog` keeps the results as they arrive, so an interrupted sweep can be resumed. Simulations write no files: the
-few runs that are worth a report are repeated into a folder afterwards.
+A `SeedsLog` keeps the results as they arrive, so an interrupted sweep of simulations can be resumed. Simulations write
+no files: the few runs that are worth a report are repeated into a folder afterwards.
 
 A seed is *suspected* if a check found something wrong, but the run could not prove it. For example, replicas may still
 differ when the run ends. Its verdict is unknown. Other seeds are unknown for harmless reasons, such as a fault that hit
@@ -102,6 +102,13 @@ class Sweep:
     def suspected_seeds(self) -> list[int]:
         """The seeds with a finding that was neither cleared nor confirmed."""
         return [result.seed for result in self.results if result.is_suspected]
+
+    @property
+    def progress(self) -> str:
+        """One line for the progress display."""
+        new_seeds = len(self.results) - self.resumed_count  # The resumed ones took none of this sweep's time.
+        speed = f"{new_seeds / self.wall_s:,.1f} seeds/s, {self.simulated_s / self.wall_s:,.0f} simulated s per second"
+        return f"{self.experiment.name}: {len(self.results):,} seeds, {self.failure_count:,} failures; {speed}"
 
     def failure_groups(self) -> dict[str, list[SeedResult]]:
         """Group the failures by the checks that they violate, the largest group first."""
@@ -240,12 +247,14 @@ def sweep(
     results_folder: Path,
     progress: Callable[[Sweep], None],
 ) -> Sweep:
-    """Run the seeds that the log below `results_folder` does not have yet.
+    """Run the seeds, except for simulations whose results the log below `results_folder` already has.
 
     Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
     log = SeedsLog(results_folder, experiment.name, dump(experiment), swarm=options.swarm)
-    resumed = [result for result in log.resume() if options.includes(result.seed)]
+    # The log's digest does not cover a real system. The user may have changed the program since its seeds passed.
+    is_simulated = subject_of(experiment).default_runtime == "simulation"
+    resumed = [result for result in log.resume() if is_simulated and options.includes(result.seed)]
     state = Sweep(experiment, options, results=resumed, resumed_count=len(resumed))
     if options.until_fail and state.has_failed:
         return state

@@ -24,7 +24,8 @@ from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search.explore import Counterexample, Exploration, ExploreOptions, as_document, explore, write_files
 from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedules import FaultSite, PlacedFault, ScheduleJob, ScheduleResult, try_schedule
+from chaosctl.search.schedule_job import ScheduleJob, ScheduleResult, try_schedule
+from chaosctl.search.schedules import FaultSite, PlacedFault
 from chaosctl.support.errors import ExitCode
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import installed
@@ -208,6 +209,12 @@ def test_only_an_exploration_that_tried_everything_passes() -> None:
     expects_failure = ("expect.verdict=fail", 'expect.violates=["atomic-commit"]')
     assert exit_code(ExploreOptions(), *expects_failure) == ExitCode.REGRESSED
     assert exit_code(ExploreOptions(limit=4), *expects_failure) == ExitCode.UNKNOWN
+
+
+def test_an_expected_failure_is_unknown_if_no_fault_could_be_tried() -> None:
+    exploration = explore_two_phase_commit("expect.verdict=fail", "workload.timeout=1ms")
+    assert (exploration.without_faults.verdict, exploration.tried) == ("unknown", 0)
+    assert exploration.exit_code == ExitCode.UNKNOWN
 
 
 def test_interrupted_exploration_is_unknown() -> None:

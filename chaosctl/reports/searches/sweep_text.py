@@ -14,7 +14,7 @@ and options.
 Metrics are keyed by name, phase and slice: "availability/faults/majority" is the availability during faults on the
 majority side of a partition. The phase "all" is the whole run.
 
-This module also renders a sweep's progress line, and the result of `--check-determinism`, which runs each seed twice.
+This module also renders the result of `--check-determinism`, which runs each seed twice.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -77,12 +77,6 @@ def render_determinism(document: Mapping[str, Any], symbols: Symbols, width: int
     return "\n".join(lines)
 
 
-def progress_line(experiment: str, counts: Mapping[str, int], seeds_per_s: float, simulated_s_per_s: float) -> str:
-    """Return one line for the progress display. `counts` maps labels to numbers."""
-    totals = ", ".join(f"{count:,} {what}" for what, count in counts.items())
-    return f"{experiment}: {totals}; {seeds_per_s:,.1f} seeds/s, {simulated_s_per_s:,.0f} simulated s per second"
-
-
 def headline(document: SweepDocument, symbols: Symbols) -> Headline:
     verdict = _overall_verdict(document)
     is_expected = document["as_expected"]
@@ -103,7 +97,8 @@ def summary(document: SweepDocument) -> Iterator[str]:
     for reason in document["unknown_reasons"]:
         yield f"No verdict: {printable(reason)}."
     if document["is_interrupted"]:
-        yield "Interrupted. To resume, run the same command again."
+        can_resume = document["runtime"] == "simulation"
+        yield "Interrupted. To resume, run the same command again." if can_resume else "Interrupted."
 
 
 def tested_line(document: SweepDocument) -> str:
