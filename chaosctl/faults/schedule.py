@@ -179,8 +179,7 @@ class Schedule:
             if acting_nodes:
                 self._leave_to_nodes(planned, point, acting_nodes)
                 return
-            for node in point.nodes(self._control):
-                self._control.arm(node, ArmedPoint(point.name, point.nth, "report"))
+            self._arm_to_report(point)
         self._armed.append(planned)
 
     def _notify_triggers(
@@ -287,6 +286,8 @@ class Schedule:
         until = occurrence.planned.fault.ends_at()
         if until is not None:
             occurrence.until = Trigger(until, self._control)
+            if occurrence.until.point is not None:
+                self._arm_to_report(occurrence.until.point)
         end_ns = self._end_time_ns(occurrence)
         if end_ns is not None:
             self._control.call_at(end_ns, partial(self._end, occurrence))
@@ -360,7 +361,12 @@ class Schedule:
         kind = planned.fault.kind
         self._write_row(FaultRow(time=time_ns, occurrence=number, name=planned.name, kind=kind, phase=phase, **fields))
 
-    # Named points, at which nodes crash or stall by themselves.
+    # Named points, which nodes report, or at which they crash or stall by themselves.
+
+    def _arm_to_report(self, point: TriggerPoint) -> None:
+        """Make the nodes report a point. They pass an unarmed one in silence."""
+        for node in point.nodes(self._control):
+            self._control.arm(node, ArmedPoint(point.name, point.nth, "report"))
 
     def _leave_to_nodes(self, planned: PlannedFault, point: TriggerPoint, nodes: list[str]) -> None:
         """Hand all windows of a fault over to the nodes."""

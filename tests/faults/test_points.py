@@ -55,6 +55,13 @@ def test_crash_applies_only_at_the_given_node_and_occurrence() -> None:
     assert run.row("healed").touched == 1
 
 
+def test_point_that_ends_a_fault_is_armed() -> None:
+    run = FakeRun({"kind": "loss", "until": {"point": "n2/voter.vote:pre#3"}})
+    assert armed_points(run) == [("n2", POINT, 3, "report", 0.0)]
+    run.at(2).schedule.saw_point("n2", POINT, 3)
+    assert run.history() == [(0, "applied"), (2, "healed")]
+
+
 def test_unreached_point_is_reported() -> None:
     assert FakeRun(crash_at("n2/voter.vote:pre")).end().row("never").why == "its point was never reached"
 
