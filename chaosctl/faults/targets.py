@@ -101,7 +101,7 @@ def name_matcher(name: str | None, control: Control) -> Callable[[str], bool]:
 
 def is_single_name(name: str, control: Control) -> bool:
     """Return whether `name` is one specific node, client or service."""
-    return name in control.nodes or name not in (*control.placement, *TARGET_KEYWORDS)
+    return name in control.nodes or name not in (*control.placement, *TARGET_KEYWORDS, "clients")
 
 
 def _resolve_name(name: str, control: Control, taken: Collection[str]) -> Collection[str]:

@@ -67,10 +67,13 @@ def test_nth_and_count_select_a_range_of_messages(match: dict[str, int], affecte
     assert [number for number in range(1, 6) if which_are_lost(run, ("n1", "n2"))[0]] == affected
 
 
-def test_match_with_both_ends_counts_per_link() -> None:
-    run = FakeRun({**LOSS, "match": {"from": "voter", "to": "acceptor", "nth": 2}})
-    messages = [("n1", "n3"), ("n1", "n4"), ("n1", "n3"), ("n2", "n3"), ("n1", "n3")]
-    assert which_are_lost(run, *messages) == [False, False, True, False, False]  # Only the second from n1 to n3.
+@pytest.mark.parametrize(
+    ("source", "dest", "first", "other"), [("voter", "acceptor", "n1", "n2"), ("clients", "n3", "c1", "c2")]
+)
+def test_match_with_both_ends_counts_per_link(source: str, dest: str, first: str, other: str) -> None:
+    run = FakeRun({**LOSS, "match": {"from": source, "to": dest, "nth": 2}})
+    messages = [(first, "n3"), (first, "n4"), (other, "n3"), (first, "n3"), (first, "n3")]
+    assert which_are_lost(run, *messages) == [False, False, False, True, False]
 
 
 def test_match_follows_the_current_leader() -> None:
