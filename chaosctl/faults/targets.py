@@ -84,19 +84,14 @@ def sort_nodes(nodes: Collection[str], control: Control) -> list[str]:
 def name_matcher(name: str | None, control: Control) -> Callable[[str], bool]:
     """Return a predicate for the senders or receivers that `name` stands for. None matches all.
 
-    `name` is a node, client, service or role, or "clients", "all", "leader" or "leaders". Leaders are looked up on
-    every call.
+    Leaders are looked up on every call. Any other name is resolved now, so "random" keeps its choice.
     """
     if name is None:
         return lambda _other: True
-    if name == "clients":
-        return is_client
-    if is_single_name(name, control):
-        return lambda other: other == name
     if name in LEADER_KEYWORDS:
         return lambda other: other in _leaders(name, control)
-    hosts = frozenset(control.nodes if name == "all" else control.placement[name])
-    return lambda other: other in hosts
+    ends = resolve_ends(name, control)
+    return lambda other: is_among(other, ends)
 
 
 def is_single_name(name: str, control: Control) -> bool:

@@ -40,13 +40,13 @@ class Trigger:
 
     def __init__(self, when: When, control: Control) -> None:
         self.when = when
-        self.point = TriggerPoint(when) if when.point is not None else None
+        self.point = TriggerPoint(when, control) if when.point is not None else None
         self._random = control.random
         self._armed_ns = control.now_ns()
 
         self._is_source = name_matcher(when.source, control)
         self._is_dest = name_matcher(when.dest, control)
-        self._is_node = name_matcher(self.point.node if self.point else when.node, control)
+        self._is_node = self.point.is_node if self.point else name_matcher(when.node, control)
         self._is_per_link = when.source is not None and when.dest is not None
 
         self._match_count = 0
@@ -166,20 +166,21 @@ class SeenLabels:
 class TriggerPoint:
     """A parsed `when.point`. In `n1/voter.vote:pre#2`, `node` is "n1", `name` is "voter.vote:pre", and `nth` is 2.
 
-    `node` may also be a role or "leader". None means any node that hosts the point's role.
+    `node` may also be a role or a keyword such as "leader". None means any node that hosts the point's role.
     """
 
-    def __init__(self, when: When) -> None:
+    def __init__(self, when: When, control: Control) -> None:
         parts = POINT_SYNTAX.fullmatch(when.point or "")
         assert parts is not None, f"validation accepted the invalid point {when.point!r}"
         self.name = parts["name"]
         self.node: str | None = parts["node"] or when.node
+        self.is_node = name_matcher(self.node, control)
         self.nth = int(parts["nth"]) if parts["nth"] else when.nth
 
     def nodes(self, control: Control) -> list[str]:
         """Return the nodes to arm the point on: the named ones, or else all hosts of its role."""
         if self.node is not None and self.node not in LEADER_KEYWORDS:
-            return resolve_target(self.node, control)
+            return [node for node in control.nodes if self.is_node(node)]
         role = self.name.partition(".")[0]
         return sort_nodes(control.placement.get(role, control.nodes), control)
 

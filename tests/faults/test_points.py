@@ -55,6 +55,16 @@ def test_crash_applies_only_at_the_given_node_and_occurrence() -> None:
     assert run.row("healed").touched == 1
 
 
+@pytest.mark.parametrize(("keyword", "count"), [("random", 1), ("minority", 2), ("all", 5)])
+def test_trigger_waits_for_the_nodes_that_its_keyword_chose(keyword: str, count: int) -> None:
+    run = FakeRun({"kind": "pause", "when": {"point": POINT, "node": keyword}})
+    armed = [point.node for point in armed_points(run)]
+    assert len(armed) == count
+    for node in run.control.nodes:
+        run.schedule.saw_point(node, POINT, 1)
+    assert run.row("applied").targets == armed[:1]
+
+
 def test_point_that_ends_a_fault_is_armed() -> None:
     run = FakeRun({"kind": "loss", "until": {"point": "n2/voter.vote:pre#3"}})
     assert armed_points(run) == [("n2", POINT, 3, "report", 0.0)]
