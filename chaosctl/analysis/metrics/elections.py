@@ -18,7 +18,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import LeaderTerm, known_until_ns, leader_counts_between
 from chaosctl.analysis.history.phases import ALL, FaultPeriod
-from chaosctl.analysis.history.spans import Span, intersect_spans, total_length_ns
+from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, total_length_ns
 from chaosctl.analysis.metrics.metric import (
     LEADER,
     PARTITION,
@@ -87,7 +87,8 @@ class LeaderConvergenceTime:
     """Time from the end of a partition until exactly one node considers itself the leader.
 
     `extra.each` lists for each partition the remaining leader and the nodes that stepped down. If two nodes or none led
-    until the next partition or the end of the run, the time is a lower bound (`at_least`).
+    until the next partition or the end of the run, the time is a lower bound (`at_least`). Partitions that overlap or
+    follow each other without a pause count as one.
     """
 
     unit: ClassVar[str] = "s"
@@ -98,7 +99,9 @@ class LeaderConvergenceTime:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no partition ended."""
         phases = observed.phases
-        healed_partitions = [fault for fault in phases.faults if fault.row.cuts and fault.end_ns < phases.end_ns]
+        partitions = [fault for fault in phases.faults if fault.row.cuts]
+        heals_ns = {end_ns for _, end_ns in merge_spans((fault.start_ns, fault.end_ns) for fault in partitions)}
+        healed_partitions = [fault for fault in partitions if fault.end_ns in heals_ns and fault.end_ns < phases.end_ns]
         if not healed_partitions or observed.recording.info.leader_event is None:
             return []
 

@@ -75,6 +75,13 @@ def test_leader_convergence_lasts_from_the_heal_to_one_stable_leader(events, sec
     assert ("at_least" in metric.extra) == (leader is None)
 
 
+@pytest.mark.parametrize("second_start_ms", [1500, 2000], ids=["overlapping", "back to back"])
+def test_leader_convergence_starts_when_the_last_partition_heals(second_start_ms):
+    run = with_leaders(Election(1300, "n2", term=2)).event(4100, "n1", "stepped_down", term=1)
+    run.fault(1000, 2000, "partition", **ISOLATE_N1).fault(second_start_ms, 4000, "partition", **ISOLATE_N1)
+    assert run.value("leader-convergence-time") == pytest.approx(0.1)
+
+
 def test_leader_convergence_needs_a_partition():
     assert with_crash(with_leaders(SECOND_LEADER)).metric("leader-convergence-time") is None
 
