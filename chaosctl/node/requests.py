@@ -69,10 +69,7 @@ class DuplicateFilter:
         if not msg_id:
             return True
         key = _refusal_key(request, client)
-        if msg_id <= self._highest_seen.get(key, 0):
-            return False
-        last_refused = self._store.memory.get(key)
-        if last_refused is not None and msg_id <= value_decoder(int)(last_refused):
+        if msg_id <= self._highest_seen.get(key, 0) or msg_id <= self._highest_refused(key):
             return False
         self._highest_seen[key] = msg_id
         return True
@@ -85,8 +82,14 @@ class DuplicateFilter:
         """
         if isinstance(request, Request) and code not in INDEFINITE_ERRORS:
             client, msg_id = request_id_of(request)
-            self._store.write(_refusal_key(request, client), encode(msg_id))
+            key = _refusal_key(request, client)
+            # A request that its client gave up on may be refused only after that client's next one.
+            self._store.write(key, encode(max(msg_id, self._highest_refused(key))))
             await self._store.sync()
+
+    def _highest_refused(self, key: str) -> int:
+        msg_id: int = value_decoder(int)(self._store.memory.get(key, b"0"))
+        return msg_id
 
 
 def _refusal_key(request: Request, client: str) -> str:

@@ -8,7 +8,7 @@ from contextvars import ContextVar
 import pytest
 import trio
 
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.reporter import MIN_DROPS_TO_REPORT
 from chaosctl.node.role import LockTimeout, Role
 from tests.node.fake_host import Probe, in_virtual_time
@@ -161,6 +161,31 @@ async def test_rpc_error_that_leaves_a_handler_answers_its_request(node):
 async def test_lock_timeout_that_leaves_a_handler_is_answered_as_a_conflict(node):
     answer = await node.ask(type="fail", msg_id=4, how="locked")
     assert (answer["in_reply_to"], answer["code"]) == (4, ErrorCode.TXN_CONFLICT)
+
+
+class Withdraw(Request):
+    seconds: float = 0.0
+
+
+class SlowRefuser(Role):
+    async def on_withdraw(self, withdraw: Withdraw) -> None:
+        await self.sleep(withdraw.seconds)
+        raise RpcError(ErrorCode.ABORT)
+
+
+async def test_refused_request_stays_refused_although_an_older_one_was_refused_later(bench):
+    node = bench(refuser=SlowRefuser)
+    await node.start()
+    node.deliver("c1", type="withdraw", msg_id=1, seconds=1.0)
+    await node.settle()
+    node.deliver("c1", type="withdraw", msg_id=2)
+    await trio.sleep(2)
+    assert [error["in_reply_to"] for error in node.sent("error")] == [2, 1]
+
+    await node.restart()
+    node.deliver("c1", type="withdraw", msg_id=2)
+    await trio.sleep(1)
+    assert not node.sent("error"), "the duplicate reached the role"
 
 
 async def test_refusal_of_a_message_without_msg_id_is_not_answered(node):
