@@ -27,15 +27,15 @@ from chaosctl.support.error_messages import user_files
 
 T = TypeVar("T")
 
-DEFAULT_POINT_NAMES = {
-    "sync": "sync",
-    "transaction": "transaction",
-    "prepare": "prepare",
-    "commit_prepared": "commit-prepared",
-    "rollback_prepared": "rollback-prepared",
-    "publish": "publish",
+POINT_POSITIONS = {
+    "sync": 0,
+    "transaction": 0,
+    "prepare": 0,
+    "commit_prepared": 1,
+    "rollback_prepared": 1,
+    "publish": 3,
 }
-"""Storage methods that have named points, and the default name of each point."""
+"""The storage methods, each with the position of its argument `point`. The default is the method's name."""
 
 
 @lru_cache(maxsize=256)
@@ -77,10 +77,10 @@ def disk_points(*roles: type[Role]) -> tuple[str, ...]:
         match call.func:
             case ast.Attribute(value=ast.Name(id="self")):
                 continue  # The role's own method, such as a proposer's `prepare`.
-            case ast.Attribute(attr="sync" | "transaction") if call.args:  # store.sync("vote")
-                points.update(_string_literals(call.args[0]))
-            case ast.Attribute(attr=method) if method in DEFAULT_POINT_NAMES:  # store.sync()
-                points.add(DEFAULT_POINT_NAMES[method])
+            case ast.Attribute(attr=method) if method in POINT_POSITIONS:
+                by_keyword = [keyword.value for keyword in call.keywords if keyword.arg == "point"]
+                given = by_keyword or call.args[POINT_POSITIONS[method] :]
+                points.update(_string_literals(given[0]) if given else [method.replace("_", "-")])
     return tuple(sorted(points))
 
 

@@ -64,6 +64,8 @@ class Answerer(Role):
         self.emit(Took())
         self.emit("was_asked" if ask else "never")
         await self.store.sync("note")
+        await self.store.sync(point="stamp")
+        await self.database.rollback_prepared("t0", "undo")
         await self.database.commit_prepared("t1", then=partial(self.emit, "done"))
         await self.reply(ask, make_answer())
 
@@ -74,4 +76,4 @@ def test_messages_include_those_built_by_functions_but_not_unused_ones() -> None
 
 def test_events_and_points_are_those_that_a_role_names() -> None:
     assert event_names((Answerer,)) == ("done", "never", "taken", "was_asked")
-    assert disk_points(Answerer) == ("commit-prepared", "note")
+    assert disk_points(Answerer) == ("commit-prepared", "note", "stamp", "undo")
