@@ -3,8 +3,13 @@
 The operator command `damage` corrupts a row on purpose, for the reconciler to find.
 """
 
+from unittest.mock import Mock
+
 import pytest
 
+from chaosctl.patterns.transactions.outbox.messages import OutboxMessage, Receipt, StepOutcome
+from chaosctl.patterns.transactions.outbox.options import OutboxOptions
+from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
 from chaosctl.search.schedules import FaultSite, PlacedFault, ScheduleJob, try_schedule
 from tests.conftest import text_of
 
@@ -48,3 +53,17 @@ def test_refused_and_forgotten_transfer_is_refunded_once(simulate):
     run = simulate("outbox/refusals", overrides=[faults])
     assert run.verdict == "pass", run.why
     assert run.events("refused")
+
+
+async def test_reconciler_forgets_a_message_that_was_only_in_transit():
+    placement = {"resource-manager": ("n1", "n2")}
+    role = Mock(node_id="n1", placement=placement, options=OutboxOptions(broker="redis"), now=lambda: 0.0)
+    reconciler = Reconciler(role)
+    [ledger] = reconciler.ledgers
+    message = OutboxMessage("c1-1", steps=[{"a1": 5}])
+
+    await reconciler.check_receipt(ledger, message)
+    assert list(reconciler.missing_since) == ["c1-1"]
+    ledger.receipts.rows["c1-1"] = Receipt("n1", message, StepOutcome.CREDITED, {"a1": 5})
+    await reconciler.check_receipt(ledger, message)
+    assert not reconciler.missing_since

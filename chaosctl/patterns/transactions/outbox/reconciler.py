@@ -164,7 +164,9 @@ class Reconciler:
         if receipt is None:
             if not self.is_in_transit(message.gid):
                 await self.send_again(message)
-        elif receipt.contradicts(message):
+            return
+        self.missing_since.pop(message.gid, None)
+        if receipt.contradicts(message):
             self.report_discrepancy(message.gid, classify_wrong_effects(receipt.effects, message.steps[0]))
             correct = Correct(gid=message.gid, effects=message.steps[0])
             await self.role.rpc(ledger.peer, correct, self.options.forward_timeout, Delivered)
