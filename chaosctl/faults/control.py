@@ -95,5 +95,5 @@ class Control(Protocol):
     def home(self, name: str) -> str | None:
         """Return the node that decides on which side of a partition `name` is.
 
-        For a node, that is the node itself. For a client, it is the node that the client talks to. A service has none.
+        For a node, that is the node itself. For a client, it is the node that it talks to. Other names have none.
         """

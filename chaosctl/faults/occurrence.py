@@ -29,7 +29,7 @@ class Occurrence(msgspec.Struct, eq=False):
     # Set by `Fault.aim`.
 
     targets: list[str] = msgspec.field(default_factory=list)
-    """The nodes, servers or services that the fault's target stands for this time."""
+    """The nodes, servers or Maelstrom services that the fault's target stands for this time."""
     groups: list[list[str]] = msgspec.field(default_factory=list)
     """The sides of a partition, if they do not overlap."""
     cuts: list[list[str]] = msgspec.field(default_factory=list)

@@ -183,12 +183,12 @@ def _blocking_effect(layout: _Layout, control: Control) -> Effect:
     The cuts do not name clients. So a client counts as its *home*, the node that it talks to.
     """
     cuts = frozenset(layout.cuts)
-    nodes_without_services = _cut_off_from_services(layout)
+    cut_off_nodes = _cut_off_from_maelstrom_services(layout)
     home = control.home
 
     def matches(source: str, dest: str, _message_type: str) -> bool:
         link = (home(source) or source, home(dest) or dest)
-        return link in cuts or (source in nodes_without_services and dest in MAELSTROM_SERVICES)
+        return link in cuts or (source in cut_off_nodes and dest in MAELSTROM_SERVICES)
 
     return Effect(matches, cut=True)
 
@@ -205,7 +205,7 @@ def _disjoint_sides(groups: list[list[str]], control: Control) -> list[list[str]
     return sides if are_disjoint and len(sides) > 1 else []
 
 
-def _cut_off_from_services(layout: _Layout) -> frozenset[str]:
+def _cut_off_from_maelstrom_services(layout: _Layout) -> frozenset[str]:
     """Return the nodes whose requests to Maelstrom's services, such as the store `lin-kv`, are lost.
 
     The services are on the side of the largest group, so these are the nodes of all other groups. If the fault names a

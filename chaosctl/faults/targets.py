@@ -1,10 +1,11 @@
 """Resolves the target of a fault to nodes, at the moment when the fault starts.
 
-A target lists names of nodes, roles and services, or *keywords* such as `leader` and `random`. For example,
-`["leader", "random"]` stands for the current leader and one other node.
+A target lists *single names*, roles, and *keywords* such as `leader` and `random`. For example, `["leader", "random"]`
+stands for the current leader and one other node. A single name stands for itself: a node, a server, a client, or a
+Maelstrom service such as `lin-kv`.
 
 Most functions here resolve a target once. `name_matcher` is for triggers and message filters, which instead test each
-sender or receiver as it comes. A *service* is one of Maelstrom's built-in stores, such as `lin-kv`.
+sender or receiver as it comes.
 
 Random choices use `control.random` and lists in a fixed order, so the same seed selects the same nodes.
 """
@@ -18,10 +19,7 @@ from chaosctl.node.pattern import majority
 from chaosctl.support.errors import BadInput
 
 TARGET_KEYWORDS = (*LEADER_TARGETS, *GENERIC_TARGETS, "rest")
-"""Targets that are not the name of a node, role or service."""
-
-LEADER_KEYWORDS = frozenset(LEADER_TARGETS)
-"""The keywords whose meaning changes during a run."""
+"""The keywords that stand for nodes."""
 
 Target = str | Sequence[str]
 """One name or keyword, or a list of them."""
@@ -52,7 +50,7 @@ def resolve_groups(groups: Iterable[Sequence[str]], control: Control) -> list[li
 
 
 def resolve_ends(target: Target, control: Control) -> frozenset[str]:
-    """Resolve the senders (`from`) or receivers (`to`) of a fault. Names of clients and services stay unchanged."""
+    """Resolve the senders (`from`) or receivers (`to`) of a fault. Names that mean no node stay unchanged."""
     names = target_names(target)
     node_names = [name for name in names if name in (*control.nodes, *control.placement, *TARGET_KEYWORDS)]
     other_names = [name for name in names if name not in node_names]
@@ -71,14 +69,19 @@ def is_among(name: str, ends: frozenset[str]) -> bool:
     return name in ends or ("clients" in ends and is_client(name))
 
 
+def asks_for_leader(target: Target | None) -> bool:
+    """Return whether the target has a keyword whose meaning changes during a run."""
+    return any(name in LEADER_TARGETS for name in target_names(target))
+
+
 def is_leader_missing(target: Target | None, control: Control) -> bool:
     """Return whether the target asks for a leader while there is none."""
-    return not LEADER_KEYWORDS.isdisjoint(target_names(target)) and not control.leaders()
+    return asks_for_leader(target) and not control.leaders()
 
 
 def sort_nodes(nodes: Collection[str], control: Control) -> list[str]:
-    """Return the nodes in the order in which the experiment names them, then servers and services."""
-    return [node for node in (*control.nodes, *control.servers, *MAELSTROM_SERVICES) if node in nodes]
+    """Return the nodes in the order in which the experiment names them, then servers and Maelstrom services."""
+    return [node for node in _single_targets(control) if node in nodes]
 
 
 def name_matcher(name: str | None, control: Control) -> Callable[[str], bool]:
@@ -88,22 +91,27 @@ def name_matcher(name: str | None, control: Control) -> Callable[[str], bool]:
     """
     if name is None:
         return lambda _other: True
-    if name in LEADER_KEYWORDS:
+    if name in LEADER_TARGETS:
         return lambda other: other in _leaders(name, control)
     ends = resolve_ends(name, control)
     return lambda other: is_among(other, ends)
 
 
 def is_single_name(name: str, control: Control) -> bool:
-    """Return whether `name` is one specific node, client or service."""
-    return name in control.nodes or name not in (*control.placement, *TARGET_KEYWORDS, "clients")
+    """Return whether `name` stands for itself, unlike a role or a keyword."""
+    return name in _single_targets(control) or is_client(name)
+
+
+def _single_targets(control: Control) -> tuple[str, ...]:
+    """Return all single names but those of clients, which cannot be a target."""
+    return (*control.nodes, *control.servers, *MAELSTROM_SERVICES)
 
 
 def _resolve_name(name: str, control: Control, taken: Collection[str]) -> Collection[str]:
     candidates = [node for node in control.nodes if node not in taken]
-    if name in (*control.nodes, *control.servers, *MAELSTROM_SERVICES):
+    if name in _single_targets(control):
         return [name]
-    if name in LEADER_KEYWORDS:  # Takes precedence over a role that is also called "leader".
+    if name in LEADER_TARGETS:  # Takes precedence over a role that is also called "leader".
         return _leaders(name, control)
     if name in control.placement:
         return control.placement[name]

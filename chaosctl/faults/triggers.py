@@ -28,7 +28,7 @@ from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage, has_label
 from chaosctl.faults.network.link import LinkEnds
-from chaosctl.faults.targets import LEADER_KEYWORDS, name_matcher, resolve_target, sort_nodes, target_names
+from chaosctl.faults.targets import asks_for_leader, name_matcher, resolve_target, sort_nodes
 from chaosctl.node.points import EVERY_POINT
 
 MAX_REMEMBERED_LABELS = 1000
@@ -179,7 +179,7 @@ class TriggerPoint:
 
     def nodes(self, control: Control) -> list[str]:
         """Return the nodes to arm the point on: the named ones, or else all hosts of its role."""
-        if self.node is not None and self.node not in LEADER_KEYWORDS:
+        if self.node is not None and not asks_for_leader(self.node):
             return [node for node in control.nodes if self.is_node(node)]
         role = self.name.partition(".")[0]
         return sort_nodes(control.placement.get(role, control.nodes), control)
@@ -205,7 +205,7 @@ def self_acting_nodes(fault: Fault, point: TriggerPoint, control: Control) -> li
     # "leader" can therefore be resolved now.
     if point.name == EVERY_POINT and fault.target is not None:
         return resolve_target(fault.target, control)
-    if point.node in LEADER_KEYWORDS or not LEADER_KEYWORDS.isdisjoint(target_names(fault.target)):
+    if asks_for_leader(point.node) or asks_for_leader(fault.target):
         return []  # Another node may lead by the time the point is reached.
 
     nodes_at_point = point.nodes(control)
