@@ -20,7 +20,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.records import Operation, OutageSymptom, UnservedOperation
+from chaosctl.analysis.history.event_types.runner import OutageSymptom, UnservedOperation
+from chaosctl.analysis.history.records import Operation
 from chaosctl.runner.workloads.workload import Invocation, Key, Workload
 
 MIN_ANSWERS = 2

@@ -24,8 +24,13 @@ from random import Random
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, RecoveredLate
-from chaosctl.analysis.history.records import NOT_SENT, UnservedOperation
+from chaosctl.analysis.history.event_types.runner import (
+    NotRecovered,
+    ProgramsRestarted,
+    RecoveredLate,
+    UnservedOperation,
+)
+from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.health import MIN_ANSWERS, Health, Route
 from chaosctl.runner.recording.clock import RunClock

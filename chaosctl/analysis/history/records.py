@@ -1,26 +1,18 @@
-"""The row types of a run's JSONL files, and functions that read them one row at a time.
+"""The row types of a run's JSONL files. `files/log_files.py` reads them.
 
     history.jsonl       Operation    what clients asked, and what they were told
     events.jsonl.gz     EventRow     what happened inside the nodes, and to their processes
     messages.jsonl.gz   MessageRow   every message on the network
     faults.jsonl        FaultRow     when each fault started and ended
 
-The runner writes these files. It greets each node with the message `init`. Times are nanoseconds since time 0, the
-moment when every node had answered that or timed out.
+Times are nanoseconds since time 0, the moment when every node had answered `init` or timed out.
 """
 
-from collections.abc import Iterator
-from dataclasses import dataclass
-from pathlib import Path
-from sys import intern
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.analysis.history.files.log_files import read_lines
 from chaosctl.node.messages import INDEFINITE_ERRORS, OUTAGE_ERRORS, ErrorCode, error_name
-from chaosctl.support.errors import BadInput, Diagnostic
-from chaosctl.support.text import shorten
 
 END_OF_TIME = 2**62
 """Stands for the time, or the index in the history, of something that did not happen. It sorts after all real ones."""
@@ -34,8 +26,8 @@ ORDINARY_REFUSALS = frozenset(error_name(code) for code in ErrorCode if code not
 NOT_SENT = "not-sent"
 """The error of an operation that was due, but that no client sent."""
 
-MAX_QUOTED_CHARS = 100
-"""How much of an invalid row an error message shows."""
+DEFAULT_NETWORK_FAULTS = ("partition", "delay", "reset", "half-open")
+"""The kinds of network fault in chaosctl's default plans. They are chosen before it is known which links are used."""
 
 Outcome = Literal["ok", "fail", "info"]
 """How an operation ended, in Jepsen's words: it took effect, it had no effect, or the client cannot know."""
@@ -50,11 +42,6 @@ FaultPhase = Literal["armed", "applied", "healed", "never"]
 - `healed`: it has ended.
 - `never`: it did not start at all.
 """
-
-OutageSymptom = Literal["fails", "refuses", "exits"]
-"""How a node does not serve: with errors or silence, with a "no" to everything, or in a crash loop."""
-
-Row = TypeVar("Row")
 
 
 class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
@@ -110,22 +97,6 @@ class EventRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     fields: dict[str, Any] = {}
 
 
-class UnservedOperation(msgspec.Struct, frozen=True):
-    """A kind of operation that a node still did not serve after a fault. The event `not_recovered` lists these."""
-
-    node: str
-    kind: str
-    error: str
-    """The error of the last attempt."""
-    is_final: bool = False
-    """Whether the operation is a final read."""
-    is_required: bool = False
-    """Whether the run shows that a healthy system serves it."""
-    symptom: OutageSymptom = "fails"
-    key: str = ""
-    """Set if the operation fails only for this key."""
-
-
 # `gc=False` spares the garbage collector millions of rows. That is safe because no row is part of a reference cycle.
 class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """A row of messages.jsonl.gz: the message `id` was sent, delivered or dropped.
@@ -177,53 +148,10 @@ class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     touched: int = 0
     """In a healed row, the number of messages or nodes that the fault affected."""
     why: str = ""
-    """Why the fault never started."""
+    """Why the fault never started. In a healed row, a hint if no message had the label that it selects."""
     details: dict[str, Any] = {}
 
     @property
     def met_no_traffic(self) -> bool:
-        """Whether this row ends a network fault that affected nothing."""
-        is_network_fault = self.kind in ("partition", "delay", "reset", "half-open")
-        return self.phase == "healed" and not self.touched and is_network_fault
-
-
-@dataclass(frozen=True)
-class StoredRows(Generic[Row]):
-    """The rows of a file that may not fit in memory. Each iteration reads it again, as `read_rows` does."""
-
-    path: Path
-    row_type: type[Row]
-
-    def __iter__(self) -> Iterator[Row]:
-        return read_rows(self.path, self.row_type)
-
-
-def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
-    """Yield the rows of a file, or none if it does not exist. Raises BadInput for an invalid row.
-
-    A truncated last line is skipped. Use `is_torn` to detect it.
-    """
-    decode = msgspec.json.Decoder(row_type).decode
-    for number, line in enumerate(read_lines(path), 1):
-        try:
-            row = decode(line)
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-            if not line.endswith(b"\n"):
-                return
-            raise BadInput([_invalid_row_diagnostic(path, number, line, error)]) from error
-        yield row
-
-
-def read_operations(path: Path) -> Iterator[Operation]:
-    """Like `read_rows`, but equal names become one string. Separate copies would take almost half of the memory."""
-    for row in read_rows(path, Operation):
-        row.f = intern(row.f)
-        row.node = intern(row.node)
-        row.client = intern(row.client)
-        yield row
-
-
-def _invalid_row_diagnostic(path: Path, number: int, line: bytes, error: Exception) -> Diagnostic:
-    source = line.decode("utf-8", "replace").strip()
-    excerpt = shorten(source, MAX_QUOTED_CHARS)
-    return Diagnostic(str(path), number, 1, "", f"invalid row of {path.name}: {error}", excerpt, len(excerpt))
+        """Whether this row ends one of DEFAULT_NETWORK_FAULTS that affected nothing."""
+        return self.phase == "healed" and not self.touched and self.kind in DEFAULT_NETWORK_FAULTS

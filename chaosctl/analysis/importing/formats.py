@@ -23,8 +23,9 @@ from typing import Any
 import msgspec
 
 from chaosctl.analysis.history.files.folder import FAULTS_FILE, invalid_file_error
+from chaosctl.analysis.history.files.log_files import read_rows
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import FaultRow, Operation, read_rows
+from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, NumberedEntry, entries_by_line, read_all, read_entries
 from chaosctl.analysis.importing.history_builder import ROW_TYPES, HistoryBuilder, RawRow, excerpt, quote
 from chaosctl.support.error_messages import cannot_read

@@ -22,8 +22,8 @@ from chaosctl.analysis.history.effects import (
     WaitEnding,
     trace_ids,
 )
-from chaosctl.analysis.history.event_types.runner import Died
-from chaosctl.analysis.history.records import Operation, UnservedOperation
+from chaosctl.analysis.history.event_types.runner import Died, UnservedOperation
+from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
 from chaosctl.analysis.verdict.machine import lost_to_delays_ns
 from chaosctl.experiment.model import Experiment

@@ -20,8 +20,7 @@ import trio
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.changes import Changes, Measure
-from chaosctl.analysis.history.event_types.runner import NotTried
-from chaosctl.analysis.history.records import UnservedOperation
+from chaosctl.analysis.history.event_types.runner import NotTried, UnservedOperation
 from chaosctl.analysis.history.trials import Symptom, TrialEnded, TrialRecord
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.suggestions import unknown_name_text

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.changes import Changes, Difference, differences
 from chaosctl.analysis.history.effects import Trace
-from chaosctl.analysis.history.records import UnservedOperation
+from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.analysis.history.trials import Symptom, SymptomKind, symptom_in
 from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
 from chaosctl.analysis.verdict.machine import lost_to_delays_ns

@@ -24,10 +24,10 @@ from chaosctl.analysis.history.event_types.runner import (
     RecoveredLate,
     RunnerEvent,
     Started,
+    UnservedOperation,
 )
 from chaosctl.analysis.history.events import events_of, last_event_ns
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.verdict.advice import (
     EXTENSION_FACTOR,
     MAX_ERROR_CHARS,

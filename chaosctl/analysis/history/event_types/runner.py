@@ -6,10 +6,11 @@ The runner writes these events with `Journal.event`, and checks and reports read
 event's name is that of its class in snake case, or its `tag`. Times are in nanoseconds.
 """
 
-from typing import Self
+from typing import Literal, Self
+
+import msgspec
 
 from chaosctl.analysis.history.event_types import RecordedEvent
-from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.node.messages import RUNNER
 
 
@@ -158,6 +159,26 @@ class CopyFailed(RunnerEvent):
     """A copy of the scenario failed under load, or met a server error."""
 
     why: str
+
+
+OutageSymptom = Literal["fails", "refuses", "exits"]
+"""How a node does not serve: with errors or silence, with a "no" to everything, or in a crash loop."""
+
+
+class UnservedOperation(msgspec.Struct, frozen=True):
+    """A kind of operation that a node still did not serve after a fault. The event `not_recovered` lists these."""
+
+    node: str
+    kind: str
+    error: str
+    """The error of the last attempt."""
+    is_final: bool = False
+    """Whether the operation is a final read."""
+    is_required: bool = False
+    """Whether the run shows that a healthy system serves it."""
+    symptom: OutageSymptom = "fails"
+    key: str = ""
+    """Set if the operation fails only for this key."""
 
 
 class NotRecovered(RunnerEvent):

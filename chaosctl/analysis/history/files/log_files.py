@@ -1,4 +1,4 @@
-"""Appends lines to a run's logs and reads them back. A log is compressed if the file's name ends in .gz.
+"""Appends lines to a run's logs, and reads them back as rows. A log is compressed if its name ends in .gz.
 
 A compressed log is a series of gzip members (RFC 1952, section 2.2), one for each flush. So it is a valid file after
 every write, and `zcat` also reads the log of a run that was killed.
@@ -10,11 +10,18 @@ import gzip
 import zlib
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
+from sys import intern
+from typing import Generic, TypeVar
 
+import msgspec
+
+from chaosctl.analysis.history.records import Operation
 from chaosctl.support.error_messages import cannot_read
-from chaosctl.support.errors import BadInput
+from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.text import shorten
 
 COMPRESSION_LEVEL = 4
 """Leaves about a twelfth of a message log. Higher levels delay the runner, and save little more."""
@@ -26,6 +33,11 @@ MIB = 1024 * 1024
 MAX_LINE_BYTES = 64 * MIB
 CHUNK_BYTES = MIB // 4
 
+MAX_QUOTED_CHARS = 100
+"""How much of an invalid row an error message shows."""
+
+Row = TypeVar("Row")
+
 
 def bytes_to_append(path: Path, lines: bytes) -> bytes:
     """Return the bytes that append these lines to a log. The same lines always give the same bytes."""
@@ -35,6 +47,42 @@ def bytes_to_append(path: Path, lines: bytes) -> bytes:
     # A reader would reject lines that compress too well, so store those as they are.
     looks_like_bomb = len(lines) > MAX_EXPANSION * len(member)
     return gzip.compress(lines, zlib.Z_NO_COMPRESSION, mtime=0) if looks_like_bomb else member
+
+
+@dataclass(frozen=True)
+class StoredRows(Generic[Row]):
+    """The rows of a file that may not fit in memory. Each iteration reads it again, as `read_rows` does."""
+
+    path: Path
+    row_type: type[Row]
+
+    def __iter__(self) -> Iterator[Row]:
+        return read_rows(self.path, self.row_type)
+
+
+def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
+    """Yield the rows of a file, or none if it does not exist. Raises BadInput for an invalid row.
+
+    A truncated last line is skipped. Use `is_torn` to detect it.
+    """
+    decode = msgspec.json.Decoder(row_type).decode
+    for number, line in enumerate(read_lines(path), 1):
+        try:
+            row = decode(line)
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+            if not line.endswith(b"\n"):
+                return
+            raise BadInput([_invalid_row_diagnostic(path, number, line, error)]) from error
+        yield row
+
+
+def read_operations(path: Path) -> Iterator[Operation]:
+    """Like `read_rows`, but equal names become one string. Separate copies would take almost half of the memory."""
+    for row in read_rows(path, Operation):
+        row.f = intern(row.f)
+        row.node = intern(row.node)
+        row.client = intern(row.client)
+        yield row
 
 
 def read_lines(path: Path) -> Iterator[bytes]:
@@ -90,3 +138,9 @@ def _read_chunks(path: Path) -> Iterator[bytes]:
 
 def _is_compressed(path: Path) -> bool:
     return path.suffix == ".gz"
+
+
+def _invalid_row_diagnostic(path: Path, number: int, line: bytes, error: Exception) -> Diagnostic:
+    source = line.decode("utf-8", "replace").strip()
+    excerpt = shorten(source, MAX_QUOTED_CHARS)
+    return Diagnostic(str(path), number, 1, "", f"invalid row of {path.name}: {error}", excerpt, len(excerpt))

@@ -31,10 +31,10 @@ from chaosctl.analysis.history.files.folder import (
     safe_join,
     validate_json,
 )
-from chaosctl.analysis.history.files.log_files import is_torn
+from chaosctl.analysis.history.files.log_files import StoredRows, is_torn, read_operations, read_rows
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, StoredRows, read_operations, read_rows
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
 from chaosctl.experiment.system_text import APPLICATION_TEXT, service_text
 from chaosctl.node.messages import RUNNER
 from chaosctl.support import progress
