@@ -22,7 +22,7 @@ import msgspec
 
 from benchmarks.rows import Row, Size
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.search_documents import ApplicationExploration
+from chaosctl.analysis.history.files.exploration import ApplicationExploration
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.trials import TrialEnded
 from chaosctl.services.servers.system import load_system

@@ -11,7 +11,7 @@ from pathlib import Path
 import typer
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.findings import BaselineComparison
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.runner.planning import load_plan

@@ -12,9 +12,9 @@ from typing import Annotated
 import msgspec
 import typer
 
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, JUNIT_FILE, create_run_folder, write_text
 from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command
-from chaosctl.analysis.history.files.search_documents import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import RecordedResults, parse_seconds
 from chaosctl.cli.output import print_comparison, print_json, stdout_symbols, terminal_width

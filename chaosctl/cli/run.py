@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.findings import BaselineComparison
 from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import (

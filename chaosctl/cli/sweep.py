@@ -11,8 +11,8 @@ from typing import Annotated, Any
 
 import typer
 
-from chaosctl.analysis.history.files.findings import BaselineComparison
 from chaosctl.analysis.history.files.folder import safe_join, safe_name
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
 from chaosctl.cli.output import (

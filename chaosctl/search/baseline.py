@@ -21,9 +21,9 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.findings import BaselineChange, BaselineComparison
 from chaosctl.analysis.history.files.folder import write_text
 from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.experiment.model import SIDES, Experiment

@@ -11,8 +11,8 @@ import io
 import pytest
 from rich.console import Console
 
+from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, ApplicationExploration, Finding
 from chaosctl.analysis.history.files.folder import write_json
-from chaosctl.analysis.history.files.search_documents import EXPLORATION_FILE, ApplicationExploration, Finding
 from chaosctl.analysis.history.request_flow import request_flow, trial_flow
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page

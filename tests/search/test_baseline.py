@@ -11,8 +11,8 @@ from random import Random
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.findings import BaselineComparison
 from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load_file
 from chaosctl.reports.searches.baseline_text import render

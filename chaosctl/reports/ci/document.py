@@ -10,8 +10,9 @@ from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.analysis.history.files.findings import BaselineComparison, VerdictDocument
+from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.measurements import MeasuredMetric
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import Phases

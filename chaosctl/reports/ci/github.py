@@ -10,7 +10,8 @@ results that are worse than the saved ones (the baseline), and an error that pre
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.files.findings import BaselineComparison, VerdictDocument
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.toml.positions import locate
 from chaosctl.reports import summary

@@ -13,7 +13,7 @@ part of its text, so everything outside code blocks passes through `escape`.
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from chaosctl.analysis.history.files.findings import BaselineComparison
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import explain_checks

@@ -15,8 +15,8 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.findings import CheckResult
-from chaosctl.analysis.history.files.search_documents import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.findings import BaselineChange, BaselineComparison
+from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison
 from chaosctl.reports.commands import run_command
 from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_metric, join_nonempty
 from chaosctl.reports.symbols import Symbols

@@ -22,7 +22,7 @@ from pathlib import Path
 from textwrap import fill
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.files.search_documents import ApplicationExploration, Finding
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding
 from chaosctl.experiment.validation.effects import MISSING_REASON
 from chaosctl.experiment.values import toml_text
 from chaosctl.reports.commands import rerun_command

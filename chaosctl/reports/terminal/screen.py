@@ -22,7 +22,7 @@ from rich.console import Console, Group, RenderableType
 from rich.segment import Segment
 from rich.text import Text
 
-from chaosctl.analysis.history.files.findings import BaselineComparison
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of

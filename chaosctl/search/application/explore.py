@@ -16,8 +16,8 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.effects import all_final_traces
 from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic, UnreadTraffic
 from chaosctl.analysis.history.events import events_of, last_event_ns
+from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, ApplicationExploration, Finding
 from chaosctl.analysis.history.files.folder import VERDICT_FILE, write_json
-from chaosctl.analysis.history.files.search_documents import EXPLORATION_FILE, ApplicationExploration, Finding
 from chaosctl.analysis.history.trials import trials_of
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for

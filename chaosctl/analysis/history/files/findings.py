@@ -1,9 +1,7 @@
-"""The schemas of verdict.json (`VerdictDocument`) and baseline.json (`BaselineComparison`).
+"""The schema of verdict.json (`VerdictDocument`).
 
-`verdict/` fills them in, and reports read them back. Field names are keys of these files. `result` is the
-verdict of one check or threshold, and `why` is always a sentence for the user.
-
-A *baseline* holds the saved metrics of an experiment over several seeds, with which later runs are compared.
+`verdict/` fills it in, and reports read it back. Field names are keys of that file. `result` is the verdict of
+one check or threshold, and `why` is always a sentence for the user.
 
 A result is *suspected* if it looks like a failure, but a short run or a busy machine could also explain it. Its verdict
 is unknown. The settings `grace` and `settle` give a run more time.
@@ -151,7 +149,7 @@ class CheckResult(msgspec.Struct, frozen=True):
     """The effect of a busy machine, if that is why the result is unknown."""
 
 
-# verdict.json
+# The result of the whole run.
 
 
 class ThresholdResult(msgspec.Struct, kw_only=True):
@@ -215,43 +213,3 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
         """
         has_suspicion = self.has_suspected_check or any(threshold.is_suspected for threshold in self.thresholds)
         return (has_suspicion or self.cause == SIMULATION_LIMIT) and self.exit_code == ExitCode.UNKNOWN
-
-
-# baseline.json
-
-
-class BaselineChange(msgspec.Struct, kw_only=True):
-    """One difference from the baseline."""
-
-    what: str
-    """The name of a metric, or "verdict"."""
-    side: str = ""
-    phase: str
-    is_worse: bool
-    seed: int
-    """A seed that shows the change. `seed_before` and `seed_now` are its values."""
-    why: str = ""
-    before: float | None = None
-    """Median over the baseline's seeds."""
-    now: float | None = None
-    """Median over the same seeds with the current code."""
-    unit: str = ""
-    seed_before: float | None = None
-    seed_now: float | None = None
-    spread: tuple[float, float] | None = None
-    """Lowest and highest value of the baseline's seeds. Set if the change exceeds the tolerance, but may be chance."""
-
-
-class BaselineComparison(msgspec.Struct, kw_only=True):
-    """The content of baseline.json: how an experiment differs from its baseline, worst change first."""
-
-    experiment: str
-    file: str
-    """The experiment as the user named it."""
-    results: str = "results"
-    """The results folder as the user named it."""
-    worse: int
-    """Number of metrics that got worse, plus one if the verdict did."""
-    changes: list[BaselineChange]
-    not_compared: list[str] = []
-    """Keys of the experiment file that changed after the baseline was saved. The comparison ignored these changes."""

@@ -1,6 +1,7 @@
-"""The JSON documents of `sweep`, `explore`, `compare` and `shrink`.
+"""The JSON documents of `sweep`, `explore`, `compare` and `shrink`, and the comparison with a baseline.
 
 These commands run an experiment many times. A *worker* is a process that does some of the runs.
+`explore` of an application makes a single run, and has its document in exploration.py.
 
 `search/` builds the documents and `reports/` renders them, so text, HTML and `--json` agree. Times are in seconds.
 
@@ -10,23 +11,12 @@ These fields mean the same in every document:
 - `expected`: the verdict that the experiment file expects.
 - `violates`: the checks and thresholds that failed. `why` is the reason for the verdict.
 - `wall_s`: the real time that the command took.
-
-`explore` of an application differs. All its trials are part of one run, and it writes explore.json into that run's
-folder. Trials that go wrong in the same way form one `Finding`. The search then repeats such a trial alone, to see
-whether it goes wrong again.
 """
 
 from collections.abc import Iterable
-from pathlib import Path
-from typing import Any, Literal, NotRequired, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 import msgspec
-
-from chaosctl.analysis.history.files.folder import safe_join
-from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.analysis.history.request_flow import RequestFlow, trial_flow
-from chaosctl.support.error_messages import cannot_read
-from chaosctl.support.errors import BadInput
 
 # sweep: one experiment with many seeds.
 
@@ -306,77 +296,41 @@ class ShrinkDocument(TypedDict):
     """The smallest experiment."""
 
 
-# explore of an application: one run with many trials.
+# baseline.json: an experiment against its saved metrics over several seeds.
 
 
-EXPLORATION_FILE = "explore.json"
+class BaselineChange(msgspec.Struct, kw_only=True):
+    """One difference from the baseline."""
+
+    what: str
+    """The name of a metric, or "verdict"."""
+    side: str = ""
+    phase: str
+    is_worse: bool
+    seed: int
+    """A seed that shows the change. `seed_before` and `seed_now` are its values."""
+    why: str = ""
+    before: float | None = None
+    """Median over the baseline's seeds."""
+    now: float | None = None
+    """Median over the same seeds with the current code."""
+    unit: str = ""
+    seed_before: float | None = None
+    seed_now: float | None = None
+    spread: tuple[float, float] | None = None
+    """Lowest and highest value of the baseline's seeds. Set if the change exceeds the tolerance, but may be chance."""
 
 
-class Finding(msgspec.Struct, kw_only=True):
-    """Trials that went wrong for the same cause."""
-
-    title: str
-    verdict: Literal["fail", "unknown"]
-    cause: str
-    """Its key in `[expect.accept]`."""
-    faults: list[str]
-    """The fault of each of these trials. The fields below are about the first trial."""
-    details: list[str]
-    """Sentences on what was found, and on why it is not proven."""
-    file: str = ""
-    """The regression test, if its trial has gone wrong again on new servers."""
-    run: list[str] = []
-    """The run that has the trial, as the parts of a path from the folder of explore.json."""
-    trial: int
-    """The position of the trial in that run."""
-
-    def flow_in(self, folder: Path) -> RequestFlow:
-        """Read the messages of the trial, given the folder of explore.json. Raises BadInput for a damaged run."""
-        return trial_flow(read_run(safe_join(folder, *self.run)).recording, self.trial)
-
-
-class ApplicationExploration(msgspec.Struct, kw_only=True):
-    """The output of `explore --json` for an application."""
+class BaselineComparison(msgspec.Struct, kw_only=True):
+    """The content of baseline.json: how an experiment differs from its baseline, worst change first."""
 
     experiment: str
-    folder: str
-    verdict: Literal["pass", "fail", "unknown"]
-    expected: str
-    """The verdict that the experiment file expects."""
-    exit_code: int
-    why: str
-    is_interrupted: bool
-    requests: int
-    """The number of requests for which trials were planned."""
-    planned: int
-    """The number of trials that were planned."""
-    tried: int
-    """The number of trials that ran."""
-    findings: list[Finding]
-    accepted: list[str]
-    """The findings that `[expect.accept]` has, each with its reason."""
-    remarks: list[str]
-    """What was unusual, but is no failure."""
-    gaps: list[str]
-    """What should have been tested and was not. Each prevents a pass."""
-    not_tested: list[str]
-    """What an exploration leaves out by design."""
-    first_finding_s: float | None
-    """The time until the first finding, if any. Like `search_s`, it counts from when all services were ready."""
-    search_s: float
-    """The time for all trials, and for the wait after them until the application had finished its work."""
-    wall_s: float
-    """The real time that the whole command took."""
-
-
-def read_exploration(folder: Path) -> ApplicationExploration | None:
-    """Return the exploration in a run folder, or None for an ordinary run. Raises BadInput if it is damaged."""
-    file = safe_join(folder, EXPLORATION_FILE)
-    try:
-        return msgspec.json.decode(file.read_bytes(), type=ApplicationExploration)
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise cannot_read(file, error) from error
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise BadInput(f"{file}: invalid run file: {error}") from error
+    file: str
+    """The experiment as the user named it."""
+    results: str = "results"
+    """The results folder as the user named it."""
+    worse: int
+    """Number of metrics that got worse, plus one if the verdict did."""
+    changes: list[BaselineChange]
+    not_compared: list[str] = []
+    """Keys of the experiment file that changed after the baseline was saved. The comparison ignored these changes."""

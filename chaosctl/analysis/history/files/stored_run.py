@@ -13,7 +13,7 @@ import tomli
 
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.analysis.history.files.findings import BaselineComparison, VerdictDocument
+from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.folder import (
     BASELINE_FILE,
     EVENTS_FILE,
@@ -33,6 +33,7 @@ from chaosctl.analysis.history.files.folder import (
 )
 from chaosctl.analysis.history.files.log_files import StoredRows, is_torn, read_operations, read_rows
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
 from chaosctl.experiment.system_text import APPLICATION_TEXT, service_text
