@@ -104,7 +104,7 @@ def run(
     if result.interrupted:
         raise KeyboardInterrupt
     return ExperimentResult(
-        verdict=Verdict(result.verdict.verdict),
+        verdict=result.verdict.verdict,
         why=result.verdict.why,
         as_expected=result.verdict.as_expected,
         seed=plan.seed,

@@ -48,7 +48,7 @@ def judge(
         doubts.insert(0, _Reason(text, cause="nothing-checked"))
 
     verdicts = [check.result for check in checks.values()]
-    verdicts += [Verdict(threshold.result) for threshold in thresholds]
+    verdicts += [threshold.result for threshold in thresholds]
     if doubts:
         verdicts.append(Verdict.UNKNOWN)
     verdict = Verdict.worst(verdicts)
@@ -68,8 +68,8 @@ def judge(
         summary = f"{summary.removesuffix('.')}. {remark.text}"
         cited_disturbances.append(remark.disturbance)
     return VerdictDocument(
-        verdict=verdict.value,
-        expected=expect.verdict,
+        verdict=verdict,
+        expected=Verdict(expect.verdict),
         as_expected=exit_code == ExitCode.PASSED,
         exit_code=int(exit_code),
         why=summary,
@@ -189,7 +189,7 @@ def _main_reason(
     """Return the first reason for the verdict. `checks` must be in report order."""
     check_reasons = [_reason_from(name, check) for name, check in checks.items() if check.result is verdict]
     threshold_reasons = [
-        _reason_from(threshold.metric, threshold) for threshold in thresholds if threshold.result == verdict.value
+        _reason_from(threshold.metric, threshold) for threshold in thresholds if threshold.result == verdict
     ]
     match verdict:
         case Verdict.FAIL:
@@ -239,7 +239,7 @@ def _compare_with_expectation(
     also_failed = [name for name in failed if name not in expect.violates]
     if expect.violates and also_failed:
         sentences.append(f"Also failed: {', '.join(also_failed)}.")
-    threshold_verdict = Verdict.worst([Verdict(threshold.result) for threshold in thresholds])
+    threshold_verdict = Verdict.worst([threshold.result for threshold in thresholds])
     if threshold_verdict is not Verdict.PASS:
         sentences.append("A threshold was not met.")
     remark = _Reason(" ".join(sentences)) if sentences else None

@@ -33,7 +33,7 @@ def judge_thresholds(
     for judged in results:
         if disturbance and _machine_may_explain(judged):
             judged.is_suspected = judged.result == Verdict.FAIL  # It may still be a real failure.
-            judged.result = Verdict.UNKNOWN.value
+            judged.result = Verdict.UNKNOWN
             judged.why = disturbance
             judged.disturbance = disturbance
     return results
@@ -52,7 +52,7 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
     """Compare one threshold with its value. It is unknown unless it selects exactly one value that has samples."""
     judged = ThresholdResult(
         metric=threshold.metric,
-        result=Verdict.UNKNOWN.value,
+        result=Verdict.UNKNOWN,
         phase=threshold.phase,
         side=threshold.side,
         f=threshold.f,
@@ -123,11 +123,11 @@ def _is_conclusive(threshold: Threshold, lower_bound: float) -> bool:
     return threshold.min is not None and lower_bound >= threshold.min
 
 
-def _compare(threshold: Threshold, value: float, unit: str) -> tuple[str, str]:
+def _compare(threshold: Threshold, value: float, unit: str) -> tuple[Verdict, str]:
     """Return the verdict on a value, and its reason. The comparisons are negated so that NaN fails."""
     measured = f"{value:g} {unit}".strip()
     if threshold.min is not None and not value >= threshold.min:
-        return Verdict.FAIL.value, f"{measured} is below {threshold.min:g}"
+        return Verdict.FAIL, f"{measured} is below {threshold.min:g}"
     if threshold.max is not None and not value <= threshold.max:
-        return Verdict.FAIL.value, f"{measured} is above {threshold.max:g}"
-    return Verdict.PASS.value, f"{measured} meets the threshold"
+        return Verdict.FAIL, f"{measured} is above {threshold.max:g}"
+    return Verdict.PASS, f"{measured} meets the threshold"

@@ -156,7 +156,7 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     """A threshold of the experiment file, with the measured `value` and the `result`."""
 
     metric: str
-    result: str
+    result: Verdict
     phase: str = "all"
     """This and the next three fields select one value of the metric, as in `RunMetrics.find`."""
     side: str | None = None
@@ -177,8 +177,8 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
 class VerdictDocument(msgspec.Struct, kw_only=True):
     """The content of verdict.json."""
 
-    verdict: str
-    expected: str = "pass"
+    verdict: Verdict
+    expected: Verdict = Verdict.PASS
     """The verdict that the experiment file expects."""
     as_expected: bool = True
     exit_code: int = 0
