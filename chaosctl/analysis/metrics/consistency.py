@@ -19,13 +19,13 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.balances import had_level, stock_levels
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.deliveries import acknowledged_messages, lost_messages
 from chaosctl.analysis.history.effects import final_reading, final_traces
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.stock_levels import had_level, stock_levels
 from chaosctl.analysis.history.visibility import COMPARE_BY_WORKLOAD, visibility_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,

@@ -14,7 +14,6 @@ from a node's crash until the monitor suspects it.
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.downtimes import watches_of
 from chaosctl.analysis.history.event_types.consensus import Suspected
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
@@ -22,6 +21,7 @@ from chaosctl.analysis.history.leadership import LeaderTerm, leader_at
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.history.spans import clip_span
+from chaosctl.analysis.history.suspicions import watches_of
 from chaosctl.analysis.metrics.metric import (
     FAULT,
     LEADER,

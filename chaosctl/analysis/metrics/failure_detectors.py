@@ -10,10 +10,10 @@ that runs is a *mistake*, even if that node is paused or partitioned off.
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.downtimes import watches_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import PhaseName
 from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
+from chaosctl.analysis.history.suspicions import watches_of
 from chaosctl.analysis.metrics.metric import PATTERN, PHASES, AnyOf, Dimension, Direction, Observed
 from chaosctl.support.units import NS_PER_S
 

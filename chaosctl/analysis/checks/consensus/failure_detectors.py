@@ -15,9 +15,9 @@ from typing import NamedTuple
 from chaosctl.analysis.checks.check import final_window_ns
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun
-from chaosctl.analysis.history.downtimes import Watch, watches_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
+from chaosctl.analysis.history.suspicions import Watch, watches_of
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
