@@ -120,7 +120,7 @@ OUTBOX = (
                 old="known = {message.gid for message in unsent.values()} | newly_sent.rows.keys()",
                 new="known = set(newly_sent.rows)",
             ),
-            Edit("Reconciler.look_for_source", old="for table in MESSAGE_TABLES:", new='for table in ("sent",):'),
+            Edit("Reconciler.restore_lost_message", old="for table in MESSAGE_TABLES:", new='for table in ("sent",):'),
         ),
         check="reconciles-exactly",
         schedule="outbox/late-acks",

@@ -7,8 +7,8 @@ looks for such losses periodically:
 - If the sender has lost a message, it takes the money again.
 - If the receiver added the money twice, or another amount, the sender tells it to correct the balance.
 
-Both tables only grow. So the sender keeps a copy of each in memory, and compares only the rows that the databases
-report as changed. After a restart, which may have lost rows, a database reports its whole table.
+Both tables gain a row with each message. So the sender keeps a copy of each in memory, and compares only the rows that
+the databases report as changed or deleted. After a restart, which may have lost rows, a database reports all rows.
 
 A *receipt* is the row that a receiver puts into its inbox for a message, and a *gid* is the ID that both share. A
 *parked* message is one that the relay gave up after too many attempts. Reconciliation also sends those again, unless
@@ -136,8 +136,10 @@ class Reconciler:
         for message in ledger.unmatched_messages():
             await self.check_receipt(ledger, message)
         for gid in await self.receipts_without_message(ledger):
-            await self.look_for_source(gid, ledger.receipts.rows[gid])
+            await self.restore_lost_message(gid, ledger.receipts.rows[gid])
         ledger.unmatched = {gid for gid in ledger.unmatched if not ledger.is_matched(gid)}
+
+    # Reading both sides.
 
     async def parked_for(self, peer: str) -> dict[str, OutboxMessage]:
         """Return the parked messages for a peer, by gid."""
@@ -157,6 +159,25 @@ class Reconciler:
         request = Statement(since=ledger.receipts.cursor)
         statement = await self.role.rpc(ledger.peer, request, self.options.forward_timeout, StatementOk)
         ledger.unmatched |= ledger.receipts.update(statement.receipts)
+
+    # Messages without the right receipt.
+
+    async def settle_parked(self, parked: dict[str, OutboxMessage], receipts: dict[str, Receipt]) -> None:
+        """Send parked messages again, unless they have arrived after all."""
+        missing = [gid for gid in parked if gid not in receipts]
+        if missing:
+            self.role.emit(Reconciled(missing=missing))
+        for gid, message in parked.items():
+            async with self.database.transaction("unpark") as transaction:
+                if await transaction.get(f"parked/{gid}", OutboxMessage) is None:
+                    continue
+                await transaction.delete(f"parked/{gid}")
+                message.tries = 0
+                if gid in receipts:
+                    await transaction.put(f"sent/{gid}", message)
+                    self.role.emit(MessageDone(message=gid), durable=True)
+                else:
+                    await self.put_back(transaction, message)
 
     async def check_receipt(self, ledger: Ledger, message: OutboxMessage) -> None:
         """Send a message again if its receipt is missing, or have the peer correct a wrong one."""
@@ -183,42 +204,6 @@ class Reconciler:
         now = self.clock.now()
         return now < self.missing_since.setdefault(gid, now) + self.options.in_transit
 
-    async def receipts_without_message(self, ledger: Ledger) -> list[str]:
-        """Return the gids of receipts whose message is in no table here.
-
-        The tables are read in the order in which a message moves through them: outbox, parked, sent. So a message that
-        moves on between two reads is found in the later table. `look_for_source` checks each result again with locks.
-        """
-        async with self.database.transaction("statement") as transaction:
-            unsent = await transaction.scan("outbox/", OutboxMessage)
-            unsent |= await transaction.scan("parked/", OutboxMessage)
-            newly_sent = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)
-        known = {message.gid for message in unsent.values()} | newly_sent.rows.keys()
-        suspects = sorted(ledger.unmatched - known)
-        return [gid for gid in suspects if gid in ledger.receipts.rows and gid not in ledger.sent.rows]
-
-    async def settle_parked(self, parked: dict[str, OutboxMessage], receipts: dict[str, Receipt]) -> None:
-        """Send parked messages again, unless they have arrived after all."""
-        missing = [gid for gid in parked if gid not in receipts]
-        if missing:
-            self.role.emit(Reconciled(missing=missing))
-        for gid, message in parked.items():
-            async with self.database.transaction("unpark") as transaction:
-                if await transaction.get(f"parked/{gid}", OutboxMessage) is None:
-                    continue
-                await transaction.delete(f"parked/{gid}")
-                message.tries = 0
-                if gid in receipts:
-                    await transaction.put(f"sent/{gid}", message)
-                    self.role.emit(MessageDone(message=gid), durable=True)
-                else:
-                    await self.put_back(transaction, message)
-
-    async def put_back(self, transaction: Transaction, message: OutboxMessage) -> None:
-        """Put a message into the outbox again."""
-        await transaction.put(f"outbox/{message.gid}", message)
-        self.role.emit(MessageStored(message=message.gid), durable=True)
-
     async def send_again(self, message: OutboxMessage) -> None:
         """Send a message again that the receiver has lost."""
         self.report_discrepancy(message.gid, DiscrepancyKind.MISSING)
@@ -230,8 +215,29 @@ class Reconciler:
             await self.put_back(transaction, replace(message, tries=0, again=message.again + 1))
             self.role.emit(Repaired(gid=message.gid, kind=DiscrepancyKind.MISSING), durable=True)
 
-    async def look_for_source(self, gid: str, receipt: Receipt) -> None:
-        """Look for a receipt's message again, with its rows locked. If there is none, take the money.
+    async def put_back(self, transaction: Transaction, message: OutboxMessage) -> None:
+        """Put a message into the outbox again."""
+        await transaction.put(f"outbox/{message.gid}", message)
+        self.role.emit(MessageStored(message=message.gid), durable=True)
+
+    # Receipts without a message.
+
+    async def receipts_without_message(self, ledger: Ledger) -> list[str]:
+        """Return the gids of receipts whose message is in no table here.
+
+        The tables are read in the order in which a message moves through them: outbox, parked, sent. So a message that
+        moves on between two reads is found in the later table. The repair checks each result again with locks.
+        """
+        async with self.database.transaction("statement") as transaction:
+            unsent = await transaction.scan("outbox/", OutboxMessage)
+            unsent |= await transaction.scan("parked/", OutboxMessage)
+            newly_sent = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)
+        known = {message.gid for message in unsent.values()} | newly_sent.rows.keys()
+        suspects = sorted(ledger.unmatched - known)
+        return [gid for gid in suspects if gid in ledger.receipts.rows and gid not in ledger.sent.rows]
+
+    async def restore_lost_message(self, gid: str, receipt: Receipt) -> None:
+        """Take the money and save a receipt's message again, unless a search with locks finds that message.
 
         This node has then lost the transaction that withdrew the money and saved the message. The receipt contains the
         message, and its `undo[0]` reverses that withdrawal, so the negation repeats it. This is right even if the
@@ -249,6 +255,8 @@ class Reconciler:
             await transaction.put(f"done/{gid}", Answer())
             self.record_repair(gid, DiscrepancyKind.MISSING_SOURCE, effects)
 
+    # The receiver's repair, and the events of all repairs.
+
     async def correct(self, correct: Correct) -> None:
         """Change the balances by the difference between the recorded and the right effects."""
         async with self.database.transaction("correct") as transaction:
@@ -256,7 +264,10 @@ class Reconciler:
             if receipt is None or receipt.effects == correct.effects:
                 return
             kind = classify_wrong_effects(receipt.effects, correct.effects)
-            change = {account: amount - receipt.effects.get(account, 0) for account, amount in correct.effects.items()}
+            change = {
+                account: correct.effects.get(account, 0) - receipt.effects.get(account, 0)
+                for account in correct.effects | receipt.effects
+            }
             await accounts.apply_effects(transaction, change)
             receipt.effects = correct.effects
             await transaction.put(f"inbox/{correct.gid}", receipt)
