@@ -16,15 +16,18 @@ after the other. That is atomicity and serializability as a user sees them. T. W
 """
 
 from collections.abc import Collection, Mapping
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, get_args
 
 from chaosctl.support.text import plural
+
+MeasureKind = Literal["effect", "calls", "rows", "amount", "values"]
+"""The kinds that tell a reader most come first."""
 
 
 class Measure(NamedTuple):
     """One thing that a request can change."""
 
-    kind: Literal["effect", "calls", "rows", "amount", "values"]
+    kind: MeasureKind
     subject: str
     """A table, a stub or an effect."""
     detail: str = ""
@@ -38,8 +41,7 @@ class Measure(NamedTuple):
 Changes = Mapping[Measure, float | str]
 """Only "values" are text. A measure that has not changed is absent."""
 
-KIND_ORDER = ("effect", "calls", "rows", "amount", "values")
-"""The kinds of measures that tell a reader most come first."""
+KIND_ORDER = get_args(MeasureKind)
 
 
 class Difference(NamedTuple):
@@ -68,7 +70,7 @@ class Difference(NamedTuple):
 def differences(found: Changes, expected: Changes, measures: Collection[Measure]) -> list[Difference]:
     """Return how the changes differ in these measures, the most telling first.
 
-    If a table has a wrong number of rows, its columns are left out: they would only repeat that.
+    If a table has a wrong number of rows, the values of its columns are left out: they would only repeat that.
     """
     compared = (Difference(measure, found.get(measure, 0), expected.get(measure, 0)) for measure in measures)
     unequal = [difference for difference in compared if difference.found != difference.expected]
@@ -77,7 +79,7 @@ def differences(found: Changes, expected: Changes, measures: Collection[Measure]
     return sorted(telling, key=lambda difference: (KIND_ORDER.index(difference.measure.kind), difference.measure))
 
 
-def _verb_phrases(kind: str, value: float | str, label: str) -> tuple[str, str]:
+def _verb_phrases(kind: MeasureKind, value: float | str, label: str) -> tuple[str, str]:
     """Return what a measure did, in the past and in the present tense."""
     if isinstance(value, str):
         return f"ended as {value}", f"ends as {value}"

@@ -82,16 +82,6 @@ def trial_flow(recording: Recording, position: int) -> RequestFlow:
     return _flow(recording, trial.key, messages, trial)
 
 
-def _flow(recording: Recording, request_id: str, messages: list["_Message"], trial: TrialRecord | None) -> RequestFlow:
-    if not messages:
-        return RequestFlow(request_id, steps=[], faults=[])
-    faults = _faults_of_request(Phases.of(recording).faults, messages)
-    hops = list(_hops_of(recording, messages, faults, trial))
-    shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
-    steps: list[Step] = [*hops, *(fault for fault in faults if fault.row.occurrence not in shown_on_hops)]
-    return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
-
-
 def first_request(recording: Recording, failed: CheckResult | None) -> RequestFlow | None:
     """Return the flow of the first request in the evidence of a check, or else of the first since a fault began.
 
@@ -111,6 +101,16 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
         ids = [attempt.key for attempt in attempts if attempt.row.time > start_ns]
     first = request_flow(recording, str(ids[0])) if ids else None
     return first if first and first.steps else None
+
+
+def _flow(recording: Recording, request_id: str, messages: list["_Message"], trial: TrialRecord | None) -> RequestFlow:
+    if not messages:
+        return RequestFlow(request_id, steps=[], faults=[])
+    faults = _faults_of_request(Phases.of(recording).faults, messages)
+    hops = list(_hops_of(recording, messages, faults, trial))
+    shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
+    steps: list[Step] = [*hops, *(fault for fault in faults if fault.row.occurrence not in shown_on_hops)]
+    return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
 
 
 # Finding the messages and faults of a request in the logs.
@@ -207,15 +207,16 @@ def _hops_of(
     """Yield a hop for each message. In a race, the program that is held has a name for each request."""
     services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
     second_messages = set(trial.second_messages if trial else ())
-    held = [services.get(each.sent.process) for each in messages if each.fault_occurrences and second_messages]
+    held_senders = (services.get(each.sent.process) for each in messages if each.fault_occurrences)
+    racing_service = next(held_senders, None) if second_messages else None
     subjects = trial.symptom.subjects if trial and trial.symptom else []
     wrong_tables = {re.split(r"[./]", subject)[-1] for subject in subjects}  # A label names no server and no schema.
     first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By sender, receiver and type of message.
     for message in messages:
         sent = message.sent
-        names = dict.fromkeys(held[:1], "second" if sent.id in second_messages else "first")
-        sender, receiver = (services.get(node, CLIENT) for node in (sent.process, sent.dest))
-        sender, receiver = names.get(sender, sender), names.get(receiver, receiver)
+        request = "second" if sent.id in second_messages else "first"
+        ends = (services.get(node, CLIENT) for node in (sent.process, sent.dest))
+        sender, receiver = (request if end == racing_service else end for end in ends)
         is_first = (sender, receiver, sent.type) not in first_exchanges
         first_exchange = first_exchanges.setdefault((sender, receiver, sent.type), _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)

@@ -216,7 +216,9 @@ def availability_windows(
     """
     demand = demand_of(recording)
     run_ns = max(demand.phases.end_ns, 1)
-    edges_ns = [min(run_ns, number * length_ns) or number * run_ns // count for number in range(count + 1)]
+    edges_ns = [
+        min(run_ns, number * length_ns) if length_ns else number * run_ns // count for number in range(count + 1)
+    ]
 
     due_weights = [0] * count
     available_weights = [0] * count

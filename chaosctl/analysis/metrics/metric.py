@@ -244,6 +244,5 @@ class AnyOf:
 def _can_report(scope: Scope, event: str) -> bool:
     if scope.pattern:
         return event in event_names(scope.pattern.all_role_classes())
-    return MESSAGES.is_in(
-        scope
-    )  # A user's node may report any event, as a message to chaosctl. A service reports none.
+    # A user's node may report any event, as a message to chaosctl. A service reports none.
+    return not scope.experiment.system.services
