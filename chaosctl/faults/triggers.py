@@ -10,7 +10,7 @@ the kind of trigger:
 - The messages of an application are named by labels such as "COMMIT". All links share one
   count, because chance decides which replica gets a request. With `with_id`, each client request has its own count.
 - Events share one count.
-- A point is a named step in a node's code. The node itself counts how often it passes there.
+- The node itself counts how often it passes a point.
 
 With `when = { point = "n1/voter.vote:pre#2" }`, a crash should hit n1 exactly before its second vote. A kill from the
 runner would come too late, so the runner *arms* the point in advance and the node does the rest (`node/points.py`).

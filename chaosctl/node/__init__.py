@@ -7,6 +7,4 @@ three do not import trio, so chaosctl can validate an experiment file without th
 The other modules run the roles. Start reading at `node`. A message passes them in this order:
 
     host --> node --> dispatch --> workers --> a role's handler --> calls --> wire, store, database, reporter, points
-
-An *incarnation* is the life of a node from one start until the next crash. Only the disk survives it.
 """

@@ -9,8 +9,8 @@ know the outcome.
 A *prepared* transaction is on disk and keeps its locks, but is not committed yet: the first phase of two-phase commit.
 Its *gid* is the global ID by which a coordinator later commits it or rolls it back.
 
-Each operation passes a *point* before and after its write: a named step at which a fault can crash the node (see
-points.py). `LocalTransaction`, the part of a transaction that buffers writes, also serves the real SQL servers.
+Each operation passes a point before and after its write. `LocalTransaction`, the part of a transaction that buffers
+writes, also serves the real SQL servers.
 """
 
 from __future__ import annotations

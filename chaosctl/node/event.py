@@ -31,8 +31,7 @@ def fields_of(event: Event) -> dict[str, Any]:
     return {name: value for name, value in msgspec.structs.asdict(event).items() if value is not msgspec.UNSET}
 
 
-# A real service, such as etcd, emits no events. chaosctl runs an *adapter* beside it, which polls the service and
-# reports what it sees. These are the names of such events.
+# A real service, such as etcd, emits no events. Its adapter polls it, and reports what it sees under these names.
 
 LEADER_SILENT = "leader_silent"
 """A leading server stopped answering chaosctl's polls for its role."""

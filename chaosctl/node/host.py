@@ -4,12 +4,7 @@ A node runs either as a real process or in a simulation. runtimes/node_process.p
 and SQLite, and runtimes/simulated_node.py in memory. Behaviour that must be equal in both, such as the faulty
 `NodeClock`, is built on top. Patterns never use a host.
 
-Three terms recur here:
-
-- An *incarnation* is the life of a node from one start until its next crash. Each gets a new host.
-- *Run time* is the true time of the run, the same for all nodes. A node's *local time* may differ from it.
-- A *point* is a named step of a protocol, such as `voter.vote:pre`. A fault *arms* a point to crash or stall the node
-  there (see points.py).
+*Run time* is the true time of the run, the same for all nodes. A node's *local time* may differ from it.
 """
 
 from __future__ import annotations

@@ -15,13 +15,10 @@ import msgspec
 from chaosctl.node.event import snake_case
 
 RUNNER = "runner"
-"""The address of the runner, the process that conducts the experiment.
-
-Its messages bypass the network, so faults and metrics ignore them.
-"""
+"""The address of the runner. Its messages bypass the network, so faults and metrics ignore them."""
 
 PointAction = Literal["crash", "stall", "report"]
-"""What a node does at an armed point: a step of its protocol that a fault waits for (see points.py).
+"""What a node does at an armed point (see points.py).
 
 The node always notifies the runner. With "report", it then simply continues.
 """

@@ -8,7 +8,7 @@ The runtime calls `run` once, and `receive` for each line of input. The node the
 - It replies `init_ok`, and handles the messages that have waited and all further ones.
 
 The node runs until it is cancelled, a fault crashes it, a sync fails, or a role raises an unexpected exception. A
-restart creates a new `Node` on the same disk. Each such life of a node is an *incarnation*.
+restart creates a new `Node` on the same disk.
 """
 
 from collections.abc import Awaitable, Callable

@@ -89,7 +89,7 @@ class Synced(RunnerEvent):
 
 
 class PointReached(RunnerEvent):
-    """A node passed a *point* for the nth time: a named place in its code, at which a fault is waiting to strike."""
+    """A node passed an armed point for the nth time."""
 
     point: str
     nth: int
@@ -123,7 +123,7 @@ class CallRefused(TrafficNote):
     """A container called an address outside its project, and chaosctl refused the connection."""
 
 
-# Recovery. A *stepwise* run injects its faults one at a time, and waits after each until the system serves again.
+# Recovery.
 
 
 class StepEnded(RunnerEvent):
