@@ -20,6 +20,7 @@ from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.support.errors import ExitCode
 
 if TYPE_CHECKING:
+    from chaosctl.analysis.history.files.search_documents import BaselineComparison
 
 import os
 from collections.abc import Iterable
@@ -37,7 +38,6 @@ def print_json(document: Mapping[str, object]) -> None:
 
 def print_comparison(comparison: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
     """Print on stdout what changed since the baseline, which holds the saved results of earlier simulations."""
-    from chaosctl.analysis.history.files.search_documents import BaselineComparison
     from chaosctl.reports.searches.baseline_text import render  # noqa: PLC0415 - slow to import.
 
     if as_json:

@@ -55,6 +55,7 @@ def test_refused_and_forgotten_transfer_is_refunded_once(simulate):
     assert run.events("refused")
 
 
+@pytest.mark.trio
 async def test_reconciler_forgets_a_message_that_was_only_in_transit():
     placement = {"resource-manager": ("n1", "n2")}
     role = Mock(node_id="n1", placement=placement, options=OutboxOptions(broker="redis"), now=lambda: 0.0)
