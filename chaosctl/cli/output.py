@@ -21,7 +21,7 @@ from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.support.errors import ExitCode
 
 if TYPE_CHECKING:
-    from chaosctl.analysis.history.files.findings import BaselineComparison
+    from chaosctl.analysis.history.files.search_documents import BaselineComparison
 
 MIN_COLUMNS = 60
 

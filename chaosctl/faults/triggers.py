@@ -10,7 +10,7 @@ the kind of trigger:
 - The messages of an application are named by labels such as "COMMIT". All links share one
   count, because chance decides which replica gets a request. With `with_id`, each client request has its own count.
 - Events share one count.
-- A point is a named step in a node's code. The node itself counts how often it passes there.
+- The node itself counts how often it passes a point.
 
 With `when = { point = "n1/voter.vote:pre#2" }`, a crash should hit n1 exactly before its second vote. A kill from the
 runner would come too late, so the runner *arms* the point in advance and the node does the rest (`node/points.py`).
@@ -28,7 +28,7 @@ from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage, has_label
 from chaosctl.faults.network.link import LinkEnds
-from chaosctl.faults.targets import LEADER_KEYWORDS, name_matcher, resolve_target, sort_nodes, target_names
+from chaosctl.faults.targets import asks_for_leader, name_matcher, resolve_target, sort_nodes
 from chaosctl.node.points import EVERY_POINT
 
 MAX_REMEMBERED_LABELS = 1000
@@ -40,13 +40,13 @@ class Trigger:
 
     def __init__(self, when: When, control: Control) -> None:
         self.when = when
-        self.point = TriggerPoint(when) if when.point is not None else None
+        self.point = TriggerPoint(when, control) if when.point is not None else None
         self._random = control.random
         self._armed_ns = control.now_ns()
 
         self._is_source = name_matcher(when.source, control)
         self._is_dest = name_matcher(when.dest, control)
-        self._is_node = name_matcher(self.point.node if self.point else when.node, control)
+        self._is_node = self.point.is_node if self.point else name_matcher(when.node, control)
         self._is_per_link = when.source is not None and when.dest is not None
 
         self._match_count = 0
@@ -166,20 +166,21 @@ class SeenLabels:
 class TriggerPoint:
     """A parsed `when.point`. In `n1/voter.vote:pre#2`, `node` is "n1", `name` is "voter.vote:pre", and `nth` is 2.
 
-    `node` may also be a role or "leader". None means any node that hosts the point's role.
+    `node` may also be a role or a keyword such as "leader". None means any node that hosts the point's role.
     """
 
-    def __init__(self, when: When) -> None:
+    def __init__(self, when: When, control: Control) -> None:
         parts = POINT_SYNTAX.fullmatch(when.point or "")
         assert parts is not None, f"validation accepted the invalid point {when.point!r}"
         self.name = parts["name"]
         self.node: str | None = parts["node"] or when.node
+        self.is_node = name_matcher(self.node, control)
         self.nth = int(parts["nth"]) if parts["nth"] else when.nth
 
     def nodes(self, control: Control) -> list[str]:
         """Return the nodes to arm the point on: the named ones, or else all hosts of its role."""
-        if self.node is not None and self.node not in LEADER_KEYWORDS:
-            return resolve_target(self.node, control)
+        if self.node is not None and not asks_for_leader(self.node):
+            return [node for node in control.nodes if self.is_node(node)]
         role = self.name.partition(".")[0]
         return sort_nodes(control.placement.get(role, control.nodes), control)
 
@@ -204,7 +205,7 @@ def self_acting_nodes(fault: Fault, point: TriggerPoint, control: Control) -> li
     # "leader" can therefore be resolved now.
     if point.name == EVERY_POINT and fault.target is not None:
         return resolve_target(fault.target, control)
-    if point.node in LEADER_KEYWORDS or not LEADER_KEYWORDS.isdisjoint(target_names(fault.target)):
+    if asks_for_leader(point.node) or asks_for_leader(fault.target):
         return []  # Another node may lead by the time the point is reached.
 
     nodes_at_point = point.nodes(control)

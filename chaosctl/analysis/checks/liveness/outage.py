@@ -15,11 +15,10 @@ records the event `NotRecovered`. Say that writes through n1 still time out then
 from statistics import median
 
 from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted
+from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, UnservedOperation
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.verdict.advice import (
     EXTENSION_FACTOR,
     MAX_ERROR_CHARS,
