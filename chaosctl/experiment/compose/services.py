@@ -136,10 +136,9 @@ def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterato
     yield from (f"has `{key}`" for key in PRIVILEGE_KEYS if settings.get(key))
     yield from (f"has the volumes of {name}" for name in settings.get("volumes_from", ()) if "container:" in name)
 
+    external = {name for name, volume in project.settings.get("volumes", {}).items() if (volume or {}).get("external")}
     for volume in settings.get("volumes", ()):
-        if volume["type"] == "volume" and project.settings.get("volumes", {}).get(volume.get("source"), {}).get(
-            "external"
-        ):
+        if volume["type"] == "volume" and volume.get("source") in external:
             yield f'has the external volume "{volume["source"]}"'
     for mount in service.mounts:
         # Even a read-only mount lets a container use a socket, such as the engine's.

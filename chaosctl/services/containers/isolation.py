@@ -8,7 +8,8 @@
     a bind mount                               a copy, if the container could write to it (files.py)
     `build`                                    an image with a tag of our own
 
-Only keys that are known to be harmless are taken over. Loading has refused those that reach beyond a project.
+Only keys that are known to be harmless are taken over. `unsafe_settings` finds those that reach beyond a project,
+and such a service never gets here.
 """
 
 import hashlib

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService, hide_project_secrets, read_project
 from chaosctl.experiment.compose.servers import access_to, data_folders
+from chaosctl.experiment.compose.services import unsafe_settings
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
 from chaosctl.services.containers.container import Container
@@ -57,20 +58,25 @@ class Containers:
         original = read_project([Path(file) for file in system.compose_files], variables)
         self._hide_password = hide_project_secrets(original)
         self._service_of_node = {node: name for name in system.services for node in system.replicas().get(name, [name])}
-        services = {node: self._with_environment(name, original) for node, name in self._service_of_node.items()}
+        services = {node: self._service_to_start(name, original) for node, name in self._service_of_node.items()}
 
         run = secrets.token_hex(2)
         name = f"{self._owner.name}-{run}"
         labels = self._owner.labels | {PROJECT_LABEL: name}
         self.project = IsolatedProject(name, original, services, labels, self._owner.folder / run)
 
-    def _with_environment(self, name: str, original: ComposeProject) -> ComposeService:
-        """Return a service of the project with the variables that the experiment adds."""
+    def _service_to_start(self, name: str, original: ComposeProject) -> ComposeService:
+        """Return a service of the project with the variables that the experiment adds. Raises RunError."""
         table = self._system.services[name]
         assert table.container is not None, "loading has given one to each service"
         if table.container.service not in original.services:
             raise RunError(f"{self._system.compose_files[0]} no longer has the service {table.container.service}.")
         service = original.services[table.container.service]
+        # A saved experiment loads without its Compose file, which may have changed since.
+        if unsafe := " and ".join(unsafe_settings(service, original)):
+            raise RunError(
+                f"{self._system.compose_files[0]}: {service.name} now {unsafe}, so it could touch real data."
+            )
         added = masking.expand(({} if table.kind else self._system.environment) | table.environment)
         return replace(service, settings=service.settings | {"environment": service.environment | added})
 

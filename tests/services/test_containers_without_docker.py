@@ -1,0 +1,38 @@
+"""What keeps the user's data and secrets safe in a Compose project. The engine and Compose are stand-ins here."""
+
+import os
+from pathlib import Path
+from unittest.mock import MagicMock
+
+import pytest
+
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService
+from chaosctl.experiment.model import ContainerTable, ServiceTable, SystemTable
+from chaosctl.services.containers import project
+from chaosctl.support.errors import RunError
+
+SAVED_SYSTEM = SystemTable(
+    compose=["compose.yaml"], services={"api": ServiceTable(container=ContainerTable(service="api"))}
+)
+"""As in the experiment that a run has saved, which loads without a look at the Compose file."""
+
+
+@pytest.fixture
+def containers_with(monkeypatch):
+    """Return a function that prepares a run, whose Compose file gives its one service these settings."""
+    owner = MagicMock(folder=Path.cwd(), labels={})
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    monkeypatch.setattr(project, "connect_to_engine", MagicMock)
+    monkeypatch.setattr(project, "this_owner", lambda: owner)
+
+    def prepare(**settings):
+        original = ComposeProject({"api": ComposeService("api", settings, mounts=[])}, settings={})
+        monkeypatch.setattr(project, "read_project", lambda _files, _variables: original)
+        return project.Containers(SAVED_SYSTEM, omitted_folders=[])
+
+    return prepare
+
+
+def test_a_saved_experiment_is_refused_if_its_compose_file_now_reaches_real_data(containers_with):
+    with pytest.raises(RunError, match="api now has the volumes of container:real-db"):
+        containers_with(volumes_from=["container:real-db"])
