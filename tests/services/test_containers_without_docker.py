@@ -36,3 +36,13 @@ def containers_with(monkeypatch):
 def test_a_saved_experiment_is_refused_if_its_compose_file_now_reaches_real_data(containers_with):
     with pytest.raises(RunError, match="api now has the volumes of container:real-db"):
         containers_with(volumes_from=["container:real-db"])
+
+
+def test_a_run_leaves_no_folder_whose_random_name_a_later_run_could_get(containers_with):
+    containers = containers_with()
+    containers.project.socket_folder.mkdir()
+    Path(containers.project.anchor_socket("api")).touch()
+
+    containers.remove()
+
+    assert not containers.project.socket_folder.exists()

@@ -6,6 +6,7 @@ Their adapters start them (container.py). Only a service with `once` has no adap
 import math
 import re
 import secrets
+import shutil
 import signal
 from collections import defaultdict
 from collections.abc import Callable, Collection
@@ -111,6 +112,7 @@ class Containers:
         """Remove the containers with their networks and volumes. The images stay until chaosctl exits."""
         with self._engine, suppress(OSError):  # If the engine has stopped, the next start removes them.
             remove_labelled(self._engine, f"{PROJECT_LABEL}={self.project.name}")
+        shutil.rmtree(self.project.socket_folder, ignore_errors=True)  # A later run may get the same random name.
 
     async def _find_anchor_image(self) -> str:
         tags = [tag for image in self._engine.images("python") for tag in image["RepoTags"] or ()]
