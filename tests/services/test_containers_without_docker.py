@@ -10,6 +10,7 @@ from chaosctl.experiment.compose.project import ComposeProject, ComposeService
 from chaosctl.experiment.model import ContainerTable, ServiceTable, SystemTable
 from chaosctl.services.containers import project
 from chaosctl.support.errors import RunError
+from chaosctl.support.masking import mask
 
 SAVED_SYSTEM = SystemTable(
     compose=["compose.yaml"], services={"api": ServiceTable(container=ContainerTable(service="api"))}
@@ -46,3 +47,10 @@ def test_a_run_leaves_no_folder_whose_random_name_a_later_run_could_get(containe
     containers.remove()
 
     assert not containers.project.socket_folder.exists()
+
+
+@pytest.mark.parametrize("name", ["STRIPE_KEY", "NPM_TOKEN"])
+def test_the_secret_in_a_build_argument_is_masked(containers_with, name):
+    containers_with(build={"args": {name: "sk_test_4eC39", "UNSET_KEY": None}})
+
+    assert "sk_test_4eC39" not in mask("RUN ./configure sk_test_4eC39")

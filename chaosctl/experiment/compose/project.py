@@ -233,16 +233,18 @@ def _public_words(service: ComposeService) -> Iterator[str]:
 
 def _secrets(service: ComposeService) -> Iterator[tuple[str, str]]:
     """Yield each secret with a label for it."""
-    for name in service.environment:
-        stem = name.removesuffix("_FILE")
-        value = service.variable(stem)
-        if SECRET_KEY.search(stem) or (OTHER_SECRET_KEY.search(stem) and not PLAIN_NAME.fullmatch(value)):
-            yield stem, value
+    names = [name.removesuffix("_FILE") for name in service.environment]
+    variables = [(name, service.variable(name)) for name in names]
+    build_arguments = [
+        (name, value) for name, value in service.settings.get("build", {}).get("args", {}).items() if value
+    ]
+    for name, value in (*variables, *build_arguments):
+        if SECRET_KEY.search(name) or (OTHER_SECRET_KEY.search(name) and not PLAIN_NAME.fullmatch(value)):
+            yield name, value
 
     # `--requirepass x` becomes `--requirepass=x`, which is one of the embedded forms.
     command = re.sub(r"(--[\w-]+) +", r"\1=", " ".join(service.command))
-    build_arguments = [f"{name}={value}" for name, value in service.settings.get("build", {}).get("args", {}).items()]
-    for text in (*service.environment.values(), *command.split(), *build_arguments):
+    for text in (*service.environment.values(), *command.split(), *map("=".join, build_arguments)):
         for pattern in EMBEDDED_SECRETS:
             yield from (("password", unquote(match["value"].strip("\"'"))) for match in pattern.finditer(text))
 
