@@ -1,6 +1,8 @@
 """What keeps the user's data and secrets safe in a Compose project. The engine and Compose are stand-ins here."""
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 from unittest.mock import MagicMock
 
@@ -9,6 +11,7 @@ import pytest
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService
 from chaosctl.experiment.model import ContainerTable, ServiceTable, SystemTable
 from chaosctl.services.containers import project
+from chaosctl.services.containers.container import MAX_QUOTED_CHARS, AttachedContainer, Container
 from chaosctl.support.errors import RunError
 from chaosctl.support.masking import mask
 
@@ -54,3 +57,14 @@ def test_the_secret_in_a_build_argument_is_masked(containers_with, name):
     containers_with(build={"args": {name: "sk_test_4eC39", "UNSET_KEY": None}})
 
     assert "sk_test_4eC39" not in mask("RUN ./configure sk_test_4eC39")
+
+
+def test_the_end_of_a_secret_is_masked_where_an_error_cuts_the_output_of_docker(monkeypatch):
+    secret = "eyJhbGciOiJI" + "x" * MAX_QUOTED_CHARS
+    monkeypatch.setenv("TOKEN", secret)
+    monkeypatch.setenv("CHAOSCTL_SECRETS", "TOKEN")
+    failure = subprocess.CompletedProcess([], 1, stdout=b"", stderr=f"{secret} is invalid".encode())
+    monkeypatch.setattr(subprocess, "run", lambda *_, **__: failure)
+
+    with pytest.raises(SystemExit, match=r"\$\{TOKEN\} is invalid"):
+        AttachedContainer(Container("api", "anchor", "socket"), listening={}, abort=sys.exit)

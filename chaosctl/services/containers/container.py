@@ -25,6 +25,7 @@ from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.containers import anchor
 from chaosctl.services.linux.ports import split_address
 from chaosctl.services.linux.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table
+from chaosctl.support.masking import mask_bytes
 from chaosctl.support.units import NS_PER_S
 
 MAX_KILL_S = 10.0
@@ -157,6 +158,7 @@ def _docker(*arguments: str, timeout_s: float | None = None) -> str:
     except subprocess.TimeoutExpired:
         raise TimeoutError(f"no result within {timeout_s:g} s") from None
     if result.returncode:
-        output = " ".join((result.stdout + result.stderr).decode(errors="replace").split())
+        # Mask before the cut, because the end of a secret is not recognised.
+        output = " ".join(mask_bytes(result.stdout + result.stderr).decode(errors="replace").split())
         raise OSError(f"status {result.returncode} {output[-MAX_QUOTED_CHARS:]}".strip())
     return result.stdout.decode(errors="replace")
