@@ -16,6 +16,7 @@ from uuid import UUID
 import pytest
 
 from chaosctl.node.messages import ErrorCode
+from chaosctl.services.adapter.http.exchange import RequestTemplate
 from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES
 from chaosctl.services.adapter.http.session import MAX_REDIRECTS
 from chaosctl.services.servers.system import Indeterminate, Refused
@@ -120,6 +121,16 @@ def test_an_expired_login_is_renewed_and_its_secrets_are_masked(service):
     assert [request.path for request in service.requests] == ["/login", "/kv/1", "/login", "/kv/1", "/kv/1"]
     headers = service.requests[-1].headers
     assert (headers["Authorization"], headers["Cookie"]) == ("Bearer s3cret", "session=c00kie")
+
+
+def test_the_cookie_of_a_setup_request_goes_with_later_operations(service):
+    driver = service.driver()
+    service.respond(200, headers={"Set-Cookie": "session=c00kie; Path=/"})
+
+    driver.system.connect().send_slow(RequestTemplate("PUT", "/account"), {}, timeout_s=20)  # As `setup` does.
+    driver.perform(WRITE)
+
+    assert [request.headers["Cookie"] for request in service.requests] == [None, "session=c00kie"]
 
 
 # What a response means.

@@ -63,8 +63,8 @@ class HttpClient:
         # By origin: how many new connections are still waiting for their first answer after MAX_FIRST_ANSWER_MS.
         self._unserved_connections: Counter[str] = Counter()
         self._cookies = CookieJar()
-        self.cookie_values: tuple[str, ...] = ()
-        """The current cookies, which callers mask in error messages."""
+        self.cookie_values: list[str] = []
+        """The current cookies, which callers mask in error messages. Changed in place: `with_timeout` shares it."""
 
     def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None) -> Response:
         """Send one request, and return the response.
@@ -128,7 +128,7 @@ class HttpClient:
             headers.add_header("Set-Cookie", cookie)
         with self._lock, addinfourl(BytesIO(), headers, url) as response:
             self._cookies.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
-            self.cookie_values = tuple(cookie.value or "" for cookie in self._cookies)
+            self.cookie_values[:] = [cookie.value or "" for cookie in self._cookies]
 
     # Connections
 
