@@ -1,8 +1,7 @@
 """Labels for Redis's protocols RESP2 and RESP3: https://redis.io/docs/latest/develop/reference/protocol-spec/.
 
 A command's label is its verb and its first key, with `*` for the parts that vary: `BRPOP jobs` or `SET order:*`.
-Replies come in the order of the commands, except for *pushes*,
-which the server sends unasked to a subscriber.
+Replies come in the order of the commands, except for *pushes*, which the server sends unasked to a subscriber.
 
 Everything from MULTI to EXEC is one message, because nothing happens before the EXEC. A script is named after its
 SHA-1, so it keeps its label when a client changes from EVAL to EVALSHA.
@@ -44,6 +43,9 @@ _READ_ONLY_COMMAND = re.compile(
 )
 """Any other command may write."""
 
+_SUBSCRIPTION = Meaning()
+"""Marks a subscription command among the unanswered ones. It gets a confirmation per channel, or one error."""
+
 
 class Value(NamedTuple):
     """A command or a reply. `words` are its first strings and numbers at any depth, without nulls."""
@@ -73,9 +75,7 @@ class RedisParser:
         while True:
             command = yield from _read_command(stream)
             meaning = None
-            if _SUBSCRIPTION_COMMAND.fullmatch(command.verb):  # It gets a push per channel in place of a reply.
-                self._has_asked_to_subscribe = True
-            elif command.words:
+            if command.words:
                 meaning = self._on_command(command.verb, command.words[1:])
                 self._unanswered.append(meaning)
                 check_table_size(self._unanswered, "unanswered requests")
@@ -94,6 +94,9 @@ class RedisParser:
         if verb in ("MONITOR", "SYNC", "PSYNC") or (verb == "CLIENT" and arguments[0].upper() == b"REPLY"):
             raise Unreadable("a mode without one reply per command")
 
+        if _SUBSCRIPTION_COMMAND.fullmatch(verb):
+            self._has_asked_to_subscribe = True
+            return _SUBSCRIPTION
         if verb == "SELECT":
             self.database = int(arguments[0])
         if verb == "MULTI":
@@ -122,8 +125,11 @@ class RedisParser:
         # a subscribed RESP2 client may only change its subscriptions or send PING. So while it is subscribed, every
         # array is a confirmation of such a change, a PONG, or a push.
         is_array = reply.type_byte == ARRAY
-        if is_array and self._has_asked_to_subscribe and _SUBSCRIPTION_COMMAND.fullmatch(reply.verb):
-            self._is_subscribed = reply.words[-1] != b"0"  # The number of remaining subscriptions.
+        may_confirm = self._has_asked_to_subscribe and reply.type_byte in (ARRAY, PUSH)
+        if may_confirm and _SUBSCRIPTION_COMMAND.fullmatch(reply.verb):
+            self._is_subscribed = is_array and reply.words[-1] != b"0"  # The number of remaining subscriptions.
+            if self._unanswered and self._unanswered[0] is _SUBSCRIPTION:
+                self._unanswered.popleft()
             return None
 
         is_push = reply.type_byte == PUSH or (is_array and self._is_subscribed and reply.verb != "PONG")

@@ -216,6 +216,16 @@ def test_a_pipelined_commit_ends_at_its_execute_and_shares_the_exchange_of_its_w
     assert [frame.exchange for frame in frames] == [1, 1, 1, 2]
 
 
+@pytest.mark.parametrize(
+    "reply",
+    [b"-NOPERM no access to the channel\r\n", b">3\r\n+subscribe\r\n+news\r\n:1\r\n"],
+    ids=["refused", "confirmed"],
+)
+def test_the_reply_to_a_subscription_is_not_taken_for_that_of_the_next_command(reply: bytes) -> None:
+    frames = decode("redis", [client_sends(b"SUBSCRIBE news\r\nSET a 1\r\n"), server_sends(reply + b"+OK\r\n")])
+    assert marked_labels(frames) == ["SET a!", "answer to SET a!"]
+
+
 def test_a_publish_is_one_message_although_other_channels_interrupt_it() -> None:
     middle = len(REQUEST_ID) // 2
     data = (
