@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from chaosctl.services.linux.users import run_as
+from chaosctl.services.linux.users import current_user, run_as
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch accounts")]
 
@@ -18,3 +18,8 @@ def test_a_server_may_read_below_a_private_folder_but_not_write(tmp_path, questi
     state.touch()
     found = subprocess.check_output([*run_as("no-such-account"), "find", state, question], cwd="/")
     assert bool(found) == is_granted
+
+
+def test_servers_admit_root_although_su_has_kept_the_name_of_another_user(monkeypatch):
+    monkeypatch.setenv("LOGNAME", "alice")
+    assert current_user() == "root"

@@ -13,7 +13,6 @@ holds the transaction. XA COMMIT then reports success and commits nothing. So `f
 examples/mariadb/lost_commit.py reproduces the bug.
 """
 
-import getpass
 import math
 import re
 import time
@@ -27,6 +26,7 @@ import pymysql
 from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ConnectionLost
 from chaosctl.services.backends.dialect import StatementRejected
+from chaosctl.services.linux.users import current_user
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -110,7 +110,7 @@ class MariaDbDialect:
         connection = pymysql.connect(
             # The address names an abstract socket, which has no file. Python writes its leading "@" as a null byte.
             unix_socket="\0" + self._address.removeprefix("@"),
-            user=getpass.getuser(),
+            user=current_user(),
             ssl_disabled=True,  # Each connection would first read the system's certificates: 80 ms.
             connect_timeout=5,
             autocommit=True,

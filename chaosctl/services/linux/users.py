@@ -4,7 +4,6 @@
 switch accounts, so `user` is ignored and everything belongs to the current user.
 """
 
-import getpass
 import os
 import shutil
 import subprocess
@@ -57,8 +56,10 @@ def run_as(user: str) -> list[str]:
 
 
 def current_user() -> str:
-    """Return the login name that backend servers must admit."""
-    return getpass.getuser()
+    """Return the name under which a server sees us at its Unix socket. After `su`, $LOGNAME has another."""
+    import pwd  # noqa: PLC0415 - as below.
+
+    return pwd.getpwuid(os.geteuid()).pw_name
 
 
 def copy_with_owners(template: Path, folder: Path) -> None:
