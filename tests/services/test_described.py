@@ -8,6 +8,7 @@ import os
 import re
 import uuid
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from typer.testing import CliRunner
@@ -171,3 +172,14 @@ def test_a_file_that_describes_no_system_is_an_error(tmp_path, text, message):
     (tmp_path / "mine.py").write_text(text)
     with pytest.raises(BadInput, match=message):
         load_system(str(tmp_path / "mine.py"))
+
+
+def test_zookeeper_keeps_its_first_session_if_the_second_fails(monkeypatch):
+    """An abandoned session would connect again for ever, from a thread of its own."""
+    zookeeper = load_system("zookeeper")(node=None, options=None, timeout=1)
+    monkeypatch.setattr(zookeeper, "_open_session", Mock(side_effect=["first", TimeoutError, "second", "third"]))
+
+    with pytest.raises(TimeoutError):
+        zookeeper.connect()
+
+    assert zookeeper.connect() == ("first", "second")

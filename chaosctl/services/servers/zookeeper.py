@@ -6,6 +6,7 @@ asking a majority, so a leader that does not know that it was replaced still ret
 """
 
 import json
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, NamedTuple
 
@@ -69,8 +70,6 @@ class ZooKeeper(System):
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "2m"}
     Options = ZooKeeperOptions
     options: ZooKeeperOptions
-    _sessions: "Sessions | None" = None
-    """Opened by the first call of `connect`."""
 
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
@@ -100,10 +99,19 @@ class ZooKeeper(System):
         return settings
 
     def connect(self) -> Sessions:
-        """Return the sessions of this node's clients. All threads share them, and they connect again by themselves."""
-        if self._sessions is None:
-            self._sessions = Sessions(self._open_session(), self._open_session())
-        return self._sessions
+        """Return the sessions of this node's clients. All threads share them, and they connect again by themselves.
+
+        Opening them needs no lock, because the adapter has only one thread that connects until the node is ready.
+        """
+        return Sessions(self._read_session, self._write_session)
+
+    @cached_property
+    def _read_session(self) -> "KazooClient":
+        return self._open_session()
+
+    @cached_property
+    def _write_session(self) -> "KazooClient":
+        return self._open_session()
 
     def _open_session(self) -> "KazooClient":
         from kazoo.client import KazooClient  # noqa: PLC0415 - an optional dependency.
