@@ -125,7 +125,7 @@ class MariaDbDialect:
         return session
 
     def fileno(self, session: Session) -> int:
-        sock = session.connection._sock
+        sock = session.connection._sock  # The driver has no public way to its socket.
         if sock is None:
             raise OSError("closed")
         return int(sock.fileno())

@@ -84,7 +84,8 @@ class RedisStreams:
         return client
 
     def fileno(self, client: Client) -> int:
-        socket = client.connection._sock
+        connection = client.connection  # None once it is closed. Read once: another thread may be closing it.
+        socket = connection and connection._sock  # The driver has no public way to its socket.
         if socket is None:
             raise OSError("closed")
         return int(socket.fileno())

@@ -114,6 +114,16 @@ def test_a_call_to_a_paused_broker_times_out(server):
     assert time.monotonic() - started_s < MAX_CALL_S
 
 
+def test_a_closed_connection_has_no_descriptor(server):
+    """A cancelled call abandons its connection twice, and the thread of that call may close it in between."""
+    connector = RedisStreams(str(server.folder))
+    connection = connector.connect()
+    connection.close()
+
+    with pytest.raises(OSError, match="closed"):
+        connector.fileno(connection)
+
+
 def test_a_lost_consumer_group_is_created_again(tmp_path):
     with running_redis(tmp_path, survives_kill=False) as server:
         Queue(server).publish(b"lost")
