@@ -38,6 +38,6 @@ class BackendServer:
     def _connect(self) -> Any:
         if self.kind in DIALECTS:
             return load(DIALECTS[self.kind])(self.address, "chaosctl runner").connect()
-        from chaosctl.services.backends.redis import RedisStreams  # noqa: PLC0415 - an optional dependency.
+        from chaosctl.services.backends.redis import RedisConnector  # noqa: PLC0415 - an optional dependency.
 
-        return RedisStreams(self.address).connect()
+        return RedisConnector(self.address).connect()

@@ -10,7 +10,8 @@ sync deletes it (the transactional outbox pattern).
 """
 
 from collections import defaultdict
-from typing import Any
+from collections.abc import Iterable
+from typing import Any, NamedTuple
 
 import trio
 
@@ -19,10 +20,13 @@ from chaosctl.node.points import Point
 from chaosctl.node.reporter import HeldEvent
 from chaosctl.node.wire import encode, value_decoder
 from chaosctl.services.backends.connection import RETRY_S, Connection, ConnectionLost
-from chaosctl.services.backends.redis import Change, RedisStreams
+from chaosctl.services.backends.redis import Client, RedisConnector, translate_errors
 
 OUTBOX_TABLE = "told"
 """The table of durable events that may not have reached the runner yet."""
+
+UNUSED_ID = b"0-1"
+"""No entry has this id, so deleting it does nothing."""
 
 Entries = dict[str, dict[bytes, bytes]]
 """Values by key and entry id. A retried write can leave several entries, of which the last counts."""
@@ -32,7 +36,7 @@ class StreamStore:
     """Implements `role.Store`. Reads and writes use a cache in memory until `sync`."""
 
     def __init__(self, folder: str, incarnation: Incarnation, role: str) -> None:
-        self._client = RedisStreams(folder)
+        self._connector = RedisConnector(folder)
         self._incarnation = incarnation
         self._role = role
         self._connection = self._new_connection()
@@ -66,10 +70,7 @@ class StreamStore:
         return {key: decode(value) for key, value in sorted(self._cache.items()) if key.startswith(prefix)}
 
     async def sync(self, point: str = "sync") -> None:
-        """Wait until Redis has acknowledged all earlier writes. Retries for as long as Redis is down.
-
-        `point` names this step, so that a fault can crash the node just before or after it.
-        """
+        """Wait until Redis has acknowledged all earlier writes. Retries for as long as Redis is down."""
         crash_point = Point.of(self._role, point)
         await self._incarnation.points.reach(crash_point.pre)
         async with self._sync_lock:
@@ -124,7 +125,7 @@ class StreamStore:
             old_ids = list(self._entries.get(key, ()))
             replacements.append(Change(self._stream_of(key), key, old_ids, value))
 
-        entry_ids = await self._connection.call(self._client.replace, replacements)
+        entry_ids = await self._connection.call(_replace, replacements)
         for (key, value), entry_id in zip(changes.items(), entry_ids, strict=True):
             self._entries.pop(key, None)
             if value is not None:
@@ -141,7 +142,7 @@ class StreamStore:
                 await self._reconnect()
 
     async def _load(self) -> None:
-        stream_entries = await self._connection.call(self._client.read_all, self._stream_of(""))
+        stream_entries = await self._connection.call(_read_all, self._stream_of(""))
         entries: defaultdict[str, dict[bytes, bytes]] = defaultdict(dict)
         for entry_id, key, value in stream_entries:
             entries[key][entry_id] = value
@@ -166,8 +167,61 @@ class StreamStore:
         self._connection = self._new_connection()
 
     def _new_connection(self) -> Connection:
-        return Connection(self._client, trio.CapacityLimiter(1))
+        return Connection(self._connector, trio.CapacityLimiter(1))
 
     def _stream_of(self, key: str) -> str:
         table, _, _rest = key.partition("/")
         return f"{self._role}.{table}"
+
+
+# The commands to Redis. They block, and raise ConnectionLost.
+
+
+class Change(NamedTuple):
+    """Replaces the stream entries of one key. A `value` of None deletes the key."""
+
+    stream: str
+    key: str
+    old_ids: list[bytes]
+    value: bytes | None
+
+
+class Entry(NamedTuple):
+    """A stream entry that stores the value of a key."""
+
+    id: bytes
+    key: str
+    value: bytes
+
+
+@translate_errors()
+def _read_all(client: Client, prefix: str) -> list[Entry]:
+    """Return every entry in the streams that start with `prefix`, in stream order."""
+    names = sorted(client.scan_iter(f"{prefix}*", count=1000))
+    entries = [entry for name in names for entry in client.xrange(name)]
+    return [Entry(entry_id, fields[b"key"].decode(), fields[b"value"]) for entry_id, fields in entries]
+
+
+@translate_errors()
+def _replace(client: Client, changes: Iterable[Change]) -> list[bytes]:
+    """Apply the changes atomically, and return the new id for each (empty for a deletion).
+
+    Redis runs the commands between MULTI and EXEC as one transaction. We send them by hand, because the driver's
+    pipeline would open a second connection, which a cancellation could not shut down.
+    """
+    commands: list[tuple[str | bytes, ...]] = [("MULTI",)]
+    for change in changes:
+        # Each change is exactly two commands, so that every second result is its new id. A key without old entries
+        # deletes an unused id, and a deletion sends ECHO in place of XADD.
+        old_ids = change.old_ids or [UNUSED_ID]
+        commands.append(("XDEL", change.stream, *old_ids))
+        if change.value is None:
+            commands.append(("ECHO", ""))
+        else:
+            commands.append(("XADD", change.stream, "*", "key", change.key, "value", change.value))
+    commands.append(("EXEC",))
+
+    client.connection.send_packed_command(client.connection.pack_commands(commands))
+    answers = [client.connection.read_response() for _ in commands]
+    results = answers[-1]  # The answer to EXEC has the results of all commands.
+    return list(results[1::2])

@@ -1,16 +1,21 @@
 """A role's `MessageBroker` on Redis Streams.
 
+A queue is a stream with one consumer group (Redis manual, "Streams"). Acknowledged entries are deleted, so the length
+of a stream is its backlog. If Redis loses a stream in a crash, the next read creates it again.
+
 Delivery is at least once: a message that its consumer does not acknowledge in time comes again. These messages bypass
 the runner's network, so message faults and partitions do not affect them.
 
-Publishing and acknowledging each pass a *crash point*: a named step, just before or after which a fault can crash the
-node. For example, a crash just before the acknowledgement makes a consumer handle a message twice.
+Publishing and acknowledging each pass a point. A crash just before the acknowledgement makes a consumer handle a
+message twice.
 """
 
 from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple
 
 import msgspec
 import trio
+from redis.exceptions import ResponseError
 
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import ErrorCode, Message, RpcError
@@ -18,16 +23,26 @@ from chaosctl.node.points import Point
 from chaosctl.node.role import MessageT
 from chaosctl.node.wire import encode, value_decoder
 from chaosctl.services.backends.connection import RETRY_S, Connection, ConnectionLost
-from chaosctl.services.backends.redis import RedisStreams
+from chaosctl.services.backends.redis import Client, RedisConnector, translate_errors
 
 MAX_CONCURRENT_CALLS = 16
+
+GROUP = CONSUMER = "consumer"
+"""Each queue has one consumer group with one consumer."""
+
+FETCH_WAIT_MS = 100
+
+REDELIVER_MS = 500
+"""A message that stays unacknowledged for this long is delivered again."""
+
+FETCH_BATCH_SIZE = 16
 
 
 class StreamBroker:
     """Implements `MessageBroker` for one role, from one start of its node until the next crash."""
 
     def __init__(self, folder: str, incarnation: Incarnation, role: str) -> None:
-        self._client = RedisStreams(folder)
+        self._connector = RedisConnector(folder)
         self._incarnation = incarnation
         self._role = role
         self._limiter = trio.CapacityLimiter(MAX_CONCURRENT_CALLS)
@@ -42,9 +57,9 @@ class StreamBroker:
         await self._incarnation.points.reach(crash_point.pre)
         payload = encode(_Envelope(self._incarnation.node_id, name, msgspec.Raw(encode(body))))
 
-        connection = self._idle.pop() if self._idle else Connection(self._client, self._limiter)
+        connection = self._idle.pop() if self._idle else Connection(self._connector, self._limiter)
         try:
-            await connection.call(self._client.publish, queue, name, payload)
+            await connection.call(publish, queue, name, payload)
         except ConnectionLost as lost:
             connection.abandon()
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the message broker is gone: {lost}") from lost
@@ -60,11 +75,11 @@ class StreamBroker:
     async def _consume(self, queue: str, kind: type[MessageT], handle: Callable[[MessageT], Awaitable[bool]]) -> None:
         """Hand the messages of a queue to `handle` for ever, and connect again whenever Redis has gone."""
         while True:
-            connection = Connection(self._client, self._limiter)
+            connection = Connection(self._connector, self._limiter)
             try:
-                await connection.call(self._client.create_queue, queue)
+                await connection.call(create_queue, queue)
                 while True:
-                    for delivery in await connection.call(self._client.fetch, queue):
+                    for delivery in await connection.call(fetch, queue):
                         is_handled = await handle(_decode(delivery.payload, kind))
                         if is_handled:
                             await self._acknowledge(connection, queue, delivery.entry_id)
@@ -75,7 +90,7 @@ class StreamBroker:
     async def _acknowledge(self, connection: Connection, queue: str, entry_id: bytes) -> None:
         crash_point = Point.of(self._role, "acknowledge")
         await self._incarnation.points.reach(crash_point.pre)
-        await connection.call(self._client.acknowledge, queue, entry_id)
+        await connection.call(acknowledge, queue, entry_id)
         await self._incarnation.points.reach(crash_point.post)
 
 
@@ -92,3 +107,59 @@ def _decode(payload: bytes, kind: type[MessageT]) -> MessageT:
     body: MessageT = value_decoder(kind)(bytes(envelope.body))
     body.src = envelope.src
     return body
+
+
+# The commands to Redis. They block, and raise ConnectionLost.
+
+
+class Delivery(NamedTuple):
+    """A message from a queue. `entry_id` serves to acknowledge it."""
+
+    entry_id: bytes
+    payload: bytes
+
+
+@translate_errors()
+def create_queue(client: Client, queue: str) -> None:
+    """Create the stream and its consumer group, unless they exist."""
+    try:
+        client.xgroup_create(queue, GROUP, id="0", mkstream=True)
+    except ResponseError as error:
+        if not str(error).startswith("BUSYGROUP"):  # The group exists.
+            raise
+
+
+@translate_errors()
+def publish(client: Client, queue: str, name: str, payload: bytes) -> None:
+    """Append a message. Redis does not deduplicate by `name`, so a retry is delivered twice."""
+    client.xadd(queue, {"name": name, "posted": payload})
+
+
+@translate_errors()
+def fetch(client: Client, queue: str) -> list[Delivery]:
+    """Return the messages that are due for redelivery. If there are none, wait up to FETCH_WAIT_MS for new ones."""
+    try:
+        _cursor, entries, *_ = client.xautoclaim(queue, GROUP, CONSUMER, REDELIVER_MS, count=FETCH_BATCH_SIZE)
+        if not entries:
+            # ">" asks for the entries that the group has never been given.
+            response = client.xreadgroup(GROUP, CONSUMER, {queue: ">"}, count=FETCH_BATCH_SIZE, block=FETCH_WAIT_MS)
+            entries = _stream_entries(response)
+    except ResponseError as error:
+        if not str(error).startswith("NOGROUP"):  # Redis has lost the stream.
+            raise
+        create_queue(client, queue)
+        return []
+    return [Delivery(entry_id, fields[b"posted"]) for entry_id, fields in entries]
+
+
+@translate_errors()
+def acknowledge(client: Client, queue: str, entry_id: bytes) -> None:
+    client.xack(queue, GROUP, entry_id)  # In two steps: a pipeline would open a connection of its own.
+    client.xdel(queue, entry_id)
+
+
+def _stream_entries(response: Any) -> list[Any]:
+    """Return the entries of the one stream that was read: a list of pairs (RESP2) or a dict of lists (RESP3)."""
+    if isinstance(response, dict):
+        return [entry for batches in response.values() for batch in batches for entry in batch]
+    return [entry for _, entries in response or () for entry in entries]

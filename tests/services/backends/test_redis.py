@@ -6,8 +6,10 @@ import time
 
 import pytest
 
+from chaosctl.services.backends import streams
 from chaosctl.services.backends.connection import ConnectionLost
-from chaosctl.services.backends.redis import REDELIVER_MS, RedisStreams
+from chaosctl.services.backends.redis import RedisConnector
+from chaosctl.services.backends.streams import REDELIVER_MS
 from tests.services.backends.redis_process import running_redis
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
@@ -26,20 +28,19 @@ class Queue:
 
     def __init__(self, server, name="orders"):
         self._name = name
-        self._client = RedisStreams(str(server.folder))
-        self._connection = self._client.connect()
+        self._connection = RedisConnector(str(server.folder)).connect()
 
     def create(self):
-        self._client.create_queue(self._connection, self._name)
+        streams.create_queue(self._connection, self._name)
 
     def publish(self, payload):
-        self._client.publish(self._connection, self._name, name=payload.decode(), payload=payload)
+        streams.publish(self._connection, self._name, name=payload.decode(), payload=payload)
 
     def fetch(self):
-        return self._client.fetch(self._connection, self._name)
+        return streams.fetch(self._connection, self._name)
 
     def acknowledge(self, delivery):
-        self._client.acknowledge(self._connection, self._name, delivery.entry_id)
+        streams.acknowledge(self._connection, self._name, delivery.entry_id)
 
     def fetch_payloads(self):
         """Return all payloads that arrive within a few fetches, without acknowledging them.
@@ -116,7 +117,7 @@ def test_a_call_to_a_paused_broker_times_out(server):
 
 def test_a_closed_connection_has_no_descriptor(server):
     """A cancelled call abandons its connection twice, and the thread of that call may close it in between."""
-    connector = RedisStreams(str(server.folder))
+    connector = RedisConnector(str(server.folder))
     connection = connector.connect()
     connection.close()
 
