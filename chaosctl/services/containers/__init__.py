@@ -10,6 +10,6 @@ An *anchor* is a small container that keeps the network of one node across crash
     isolation.py   derives a project that shares nothing with the user's own, and files.py copies its folders
     engine.py      calls the engine, and cleanup.py removes what we have created there, however we end
     project.py     creates the containers of a run, and crashes and pauses them
-    proxy.py       carries their traffic, and outside.py refuses the calls that would leave the project
+    proxy.py       carries their traffic, and refuses calls to the outside, whose names name_server.py knows
     container.py   is what an adapter does with its container, and anchor.py is the anchor's program
 """

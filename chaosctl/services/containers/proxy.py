@@ -13,6 +13,7 @@ import struct
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from functools import partial
 
 import trio
@@ -21,7 +22,7 @@ from chaosctl.experiment.model import SystemTable
 from chaosctl.faults.network.network import Network
 from chaosctl.services.containers import anchor
 from chaosctl.services.containers.container import Container
-from chaosctl.services.containers.outside import Outside
+from chaosctl.services.containers.name_server import NameServer
 from chaosctl.services.containers.project import Containers
 from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
 from chaosctl.services.linux.ports import Address
@@ -46,7 +47,8 @@ class ContainerProxy(TcpProxy):
         super().__init__(system.node_names(), port_numbers, is_private=True)
         self._resources.callback(containers.remove)
         self._containers = containers
-        self._outside = Outside(system.allow)
+        self._name_server = NameServer()
+        self._allowed = [pattern.lower() for pattern in system.allow]  # Such as "10.0.0.7" or "*.example.com:443".
         self._addresses: dict[str, tuple[str, str]] = {}  # For each IP address: its node, and where that really is.
         self._refusals: list[str] = []
         self._is_created = trio.Event()
@@ -91,7 +93,7 @@ class ContainerProxy(TcpProxy):
                 )
                 serve = partial(self._serve_container, node)
                 nursery.start_soon(trio.serve_listeners, serve, [trio.SocketListener(connections)])
-                nursery.start_soon(self._outside.answer_questions, questions)
+                nursery.start_soon(self._name_server.answer_questions, questions)
                 nursery.start_soon(self._containers.apply_signals, node, report)
 
     async def _serve_container(self, source: str, stream: trio.SocketStream) -> None:
@@ -102,7 +104,7 @@ class ContainerProxy(TcpProxy):
             )
             host = socket.inet_ntoa(packed_host)
             if host not in self._addresses:
-                await self._serve_outside_call(client, self._outside.host_at(host), port)
+                await self._serve_outside_call(client, self._name_server.host_at(host), port)
                 return
 
             dest, real_host = self._addresses[host]
@@ -123,13 +125,13 @@ class ContainerProxy(TcpProxy):
             raise
 
     async def _serve_outside_call(self, client: Endpoint, host: str, port: int) -> None:
-        if self._outside.allows(host, port):
+        address = f"{host}:{port}"
+        if any(fnmatchcase(host, pattern) or fnmatchcase(address, pattern) for pattern in self._allowed):
             async with await trio.open_tcp_stream(host, port) as stream:
                 await _forward_without_faults(client, Endpoint(stream, []))
             return
 
         (node,) = client.nodes
-        address = f"{host}:{port}"
         refusal = f'chaosctl refused a call of {node} to {address}. To permit it, set [system] allow = ["{address}"].'
         if refusal not in self._refusals and len(self._refusals) < MAX_NAMED_CALLS:
             self._refusals.append(refusal)

@@ -1,4 +1,4 @@
-"""Names the addresses outside a project that its containers call, and says which the experiment allows.
+"""The name server for all names outside a project. It lets the proxy tell which host a container calls.
 
 The proxy sees only the IP address of a connection. So the containers get no real name server. Ours answers each name
 with a new address from a range for tests, and remembers the name:
@@ -10,9 +10,7 @@ RFC 1035, section 4.1, describes the messages.
 """
 
 import struct
-from collections.abc import Sequence
 from contextlib import suppress
-from fnmatch import fnmatchcase
 
 import trio
 
@@ -35,20 +33,16 @@ IPV4_RECORD = struct.pack(">H4sIH", 0xC000 | HEADER.size, IPV4_QUESTION, 60, 4)
 """A pointer to the question's name, its type and class, a lifetime in seconds, and the length of the address."""
 
 
-class Outside:
-    """`allowed` has patterns such as "api.example.com", "*.example.com:443" or "10.0.0.7:25"."""
+class NameServer:
+    """Gives out one address per name, for all containers of a run."""
 
-    def __init__(self, allowed: Sequence[str]) -> None:
-        self._allowed = [pattern.lower() for pattern in allowed]
+    def __init__(self) -> None:
         self._address_by_name: dict[str, str] = {}
         self._name_by_address: dict[str, str] = {}
 
     def host_at(self, ip_address: str) -> str:
         """Return the name for which a container got an address, or else the address itself."""
         return self._name_by_address.get(ip_address, ip_address)
-
-    def allows(self, host: str, port: int) -> bool:
-        return any(fnmatchcase(host, pattern) or fnmatchcase(f"{host}:{port}", pattern) for pattern in self._allowed)
 
     async def answer_questions(self, listener: trio.socket.SocketType) -> None:
         """Be the name server at a UDP socket, until cancelled."""
@@ -59,20 +53,25 @@ class Outside:
 
     def _answer(self, message: bytes) -> bytes:
         """Return an address if the question asks for one of IPv4, and no records otherwise."""
-        labels = []
-        position = HEADER.size
-        while length := message[position]:
-            labels.append(message[position + 1 : position + 1 + length].decode(errors="replace"))
-            position += 1 + length
-        question = message[HEADER.size : position + 1 + len(IPV4_QUESTION)]
-
-        name = printable(".".join(labels).lower())
-        record = b""
-        if question.endswith(IPV4_QUESTION) and (
-            name in self._address_by_name or len(self._address_by_name) < MAX_NAMES
-        ):
-            address = self._address_by_name.setdefault(name, node_ip_address(len(self._address_by_name) + 1))
-            self._name_by_address[address] = name
-            record = IPV4_RECORD + trio.socket.inet_aton(address)
+        name, question = _parse_question(message)
+        address = self._address_for(name) if question.endswith(IPV4_QUESTION) else None
+        record = IPV4_RECORD + trio.socket.inet_aton(address) if address else b""
         message_id, *_ = HEADER.unpack_from(message)
         return HEADER.pack(message_id, ANSWER_FLAGS, 1, bool(record), 0, 0) + question + record
+
+    def _address_for(self, name: str) -> str | None:
+        """Return the address of a name. A new name gets the next one, or None after MAX_NAMES."""
+        if name not in self._address_by_name and len(self._address_by_name) < MAX_NAMES:
+            address = self._address_by_name[name] = node_ip_address(len(self._address_by_name) + 1)
+            self._name_by_address[address] = name
+        return self._address_by_name.get(name)
+
+
+def _parse_question(message: bytes) -> tuple[str, bytes]:
+    """Return the name that a message asks for, and the bytes of its whole question."""
+    labels = []
+    position = HEADER.size
+    while length := message[position]:
+        labels.append(message[position + 1 : position + 1 + length].decode(errors="replace"))
+        position += 1 + length
+    return printable(".".join(labels).lower()), message[HEADER.size : position + 1 + len(IPV4_QUESTION)]
