@@ -20,9 +20,9 @@ from chaosctl.cli.running import run_one
 from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.runner.planning import load_plan
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.linux.packets import PacketNetwork
-from chaosctl.services.linux.ports import split_address
 from tests.conftest import HANG_TIMEOUT_S, is_as_expected
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
 from tests.waiting import wait_until

@@ -20,8 +20,8 @@ from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.network import Network
+from chaosctl.services.linux.addresses import PortMapping, split_address
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
-from chaosctl.services.linux.ports import PortMapping, split_address
 from chaosctl.services.linux.tcp_pipe import MAX_AMBIGUOUS_CONNECTIONS
 from chaosctl.services.linux.tcp_proxy import HOST, TcpProxy
 from chaosctl.support.units import to_ns

@@ -36,8 +36,8 @@ from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, Sy
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.adapter.workers import PinningUnderLoad, WorkerPool
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.namespaces import enter_namespaces
-from chaosctl.services.linux.ports import split_address
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power, sync_disk
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.tcp_table import has_listener

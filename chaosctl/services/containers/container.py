@@ -23,7 +23,7 @@ import msgspec
 
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.containers import anchor
-from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table
 from chaosctl.support.masking import mask_bytes
 from chaosctl.support.units import NS_PER_S

@@ -24,8 +24,8 @@ from chaosctl.services.containers import anchor
 from chaosctl.services.containers.container import Container
 from chaosctl.services.containers.name_server import NameServer
 from chaosctl.services.containers.project import Containers
+from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
-from chaosctl.services.linux.ports import Address
 from chaosctl.services.linux.tcp_pipe import Endpoint, ProxyContext, Segment
 from chaosctl.services.linux.tcp_proxy import TcpProxy
 from chaosctl.services.linux.tcp_table import parse_tcp_table

@@ -20,9 +20,9 @@ from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA, Network
 from chaosctl.services.linux import switch
+from chaosctl.services.linux.addresses import PortMapping
 from chaosctl.services.linux.carrier import Carrier, Clock, Labeller, ReportProblem, RootPids
 from chaosctl.services.linux.namespaces import node_ip_address
-from chaosctl.services.linux.ports import PortMapping
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.switch import (
     AddEffect,

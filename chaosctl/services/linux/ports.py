@@ -2,9 +2,7 @@
 
 import random
 import socket
-from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
 
 CANDIDATE_PORTS = range(10_000, 65_000)
 
@@ -18,27 +16,6 @@ MIN_CANDIDATES = 1000
 """If no more ports than this lie outside the ephemeral range, we accept that risk and use all candidates."""
 
 
-class Address(NamedTuple):
-    """A TCP address in the form that `socket` takes."""
-
-    host: str
-    port: int
-
-
-def split_address(address: str) -> Address:
-    """Split a text such as "127.0.0.1:8080"."""
-    host, _, port = address.rpartition(":")
-    return Address(host, int(port))
-
-
-@dataclass(frozen=True)
-class PortMapping:
-    """One port of a node, as "host:port". The program listens at `inside`, and its peers connect to `outside`."""
-
-    inside: str
-    outside: str
-
-
 class PortReservations:
     """Port reservations that other runs on this machine respect. They end with this process at the latest.
 
@@ -50,11 +27,12 @@ class PortReservations:
         self._candidates = [port for port in CANDIDATE_PORTS if not first_ephemeral <= port <= last_ephemeral]
         if len(self._candidates) <= MIN_CANDIDATES:
             self._candidates = list(CANDIDATE_PORTS)
+        # Not from the run's seed: runs that start together would all try the same ports first.
+        random.shuffle(self._candidates)
         self._locks: list[socket.socket] = []
 
     def reserve(self) -> int:
         """Return a port that is neither in use nor reserved. Raises OSError if none is left."""
-        random.shuffle(self._candidates)
         while self._candidates:
             port = self._candidates.pop()
             lock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

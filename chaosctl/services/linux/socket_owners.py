@@ -13,10 +13,10 @@ from collections.abc import Iterator, Set
 from contextlib import suppress
 
 from chaosctl.services.linux import netlink
+from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import RootPids
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
-from chaosctl.services.linux.ports import Address
 from chaosctl.services.linux.process_tree import descendants, parent_of
 
 MAX_RECENT_PIDS = 100

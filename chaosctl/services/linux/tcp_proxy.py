@@ -25,10 +25,11 @@ import trio
 
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA, Network
+from chaosctl.services.linux.addresses import Address, PortMapping
 from chaosctl.services.linux.carrier import Carrier, Clock, Labeller, ReportProblem, RootPids
 from chaosctl.services.linux.loopback import Loopback, private_loopback
 from chaosctl.services.linux.outside_connections import OutsideConnections
-from chaosctl.services.linux.ports import Address, PortMapping, PortReservations
+from chaosctl.services.linux.ports import PortReservations
 from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_pipe import Endpoint, Pipe, ProxyContext, forward
 from chaosctl.services.linux.tcp_table import parse_tcp_table

@@ -19,7 +19,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.power_cut import can_lose_power
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.linux.users import create_server_folder, current_user, initialize_data_folder, run_as

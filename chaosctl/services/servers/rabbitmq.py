@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.experiment.compose.servers import Login
-from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import BacklogQuery, QueueQuery, queue_lengths
 from chaosctl.services.servers.system import VERSION_PATTERN, System, SystemOptions

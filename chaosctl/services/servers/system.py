@@ -30,7 +30,7 @@ import msgspec
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.containers.container import Container
-from chaosctl.services.linux.ports import Address, split_address
+from chaosctl.services.linux.addresses import Address, split_address
 from chaosctl.services.linux.programs import find_program, parse_version
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.errors import BadInput

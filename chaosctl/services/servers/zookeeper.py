@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, NamedTuple
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.system import Refused, System, SystemOptions
 
