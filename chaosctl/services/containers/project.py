@@ -17,7 +17,8 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, hide_project_secrets, read_project
+from chaosctl.experiment.compose.credentials import hide_project_secrets
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
 from chaosctl.experiment.compose.servers import access_to, data_folders
 from chaosctl.experiment.compose.services import unsafe_settings
 from chaosctl.experiment.model import SystemTable

@@ -9,7 +9,8 @@ import yaml
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.experiment.compose.project import hide_project_secrets, read_project
+from chaosctl.experiment.compose.credentials import hide_project_secrets
+from chaosctl.experiment.compose.project import read_project
 from chaosctl.experiment.compose.servers import Login, access_to, kind_of
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
