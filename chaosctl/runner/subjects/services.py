@@ -21,9 +21,6 @@ from chaosctl.services.containers.engine import connect_to_engine
 from chaosctl.services.servers.system import LEADER_EVENTS, System, load_system
 from chaosctl.support.text import shell_argument
 
-BROKER_KINDS = ("rabbitmq", "nats")
-"""These servers only pass messages on. Replicas that share one may each keep data of their own."""
-
 
 class ServicesSubject(Subject):
     """The subject of a file with `[system.services]`. Loading has turned the short form into that one."""
@@ -98,7 +95,7 @@ class ServicesSubject(Subject):
 
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
         servers = self.experiment.system.servers()
-        shares_database = any(kind not in BROKER_KINDS for kind in servers.values())
+        shares_database = any(not load_system(kind).is_broker for kind in servers.values())
         return replace(
             info, sees_messages=False, repairs_loss=True, server_nodes=tuple(servers), shares_database=shares_database
         )

@@ -5,10 +5,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from chaosctl.services.backends.connection import ConnectionLost
-from chaosctl.services.backends.dialect import DIALECTS
+from chaosctl.services.backends.connection import ConnectionLost, Connector
+from chaosctl.services.backends.dialect import DIALECTS, load_dialect
 from chaosctl.services.servers.system import load_system
-from chaosctl.support.registry import load
 
 
 @dataclass(frozen=True)
@@ -22,22 +21,20 @@ class BackendServer:
 
     def command(self) -> list[str]:
         """Return the command that starts the server. If its data folder is missing, create that first, which blocks."""
-        server_class: Any = load_system(self.kind)
-        options = server_class.Options(**self.options)
-        command: list[str] = server_class.start_for_pattern(self.folder, self.address, options)
-        return command
+        server_class = load_system(self.kind)
+        return server_class.start_for_pattern(self.folder, self.address, server_class.Options(**self.options))
 
     def is_serving(self) -> bool:
         """Return whether the server answers. Blocks."""
         try:
-            with closing(self._connect()):
+            with closing(self._connector().connect()):
                 return True
         except ConnectionLost:
             return False
 
-    def _connect(self) -> Any:
+    def _connector(self) -> Connector:
         if self.kind in DIALECTS:
-            return load(DIALECTS[self.kind])(self.address, "chaosctl runner").connect()
+            return load_dialect(self.kind)(self.address, "chaosctl runner")
         from chaosctl.services.backends.redis import RedisConnector  # noqa: PLC0415 - an optional dependency.
 
-        return RedisConnector(self.address).connect()
+        return RedisConnector(self.address)

@@ -44,6 +44,7 @@ class Nats(System):
     drivers: ClassVar[dict[str, str]] = {"nats": "nats-py"}
     ports = (CLIENT_PORT, PEER_PORT)
     workloads = ("g-set",)
+    is_broker = True
     failure_timeout_s = 4.0  # The shortest election timeout of its Raft.
     defaults: ClassVar[dict[str, str]] = {"start_timeout": "1m"}
     Options = NatsOptions

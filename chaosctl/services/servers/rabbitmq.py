@@ -71,6 +71,7 @@ class RabbitMq(System):
     ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
     workloads = ("queue",)
     queries = ("queue", "backlog")
+    is_broker = True
     failure_timeout_s = NET_TICK_S * 0.75  # The earliest moment at which a node counts as down.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
     Options = RabbitMqOptions

@@ -23,6 +23,7 @@ import importlib
 import re
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Any, ClassVar
 
 import msgspec
@@ -148,6 +149,8 @@ class System:
     """The kinds of queries that `query` answers, such as "sql"."""
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
+    is_broker: ClassVar[bool] = False
+    """Whether it only passes messages on. Otherwise the replicas of a program are taken to share their data in it."""
     failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S
     """The shortest silence after which nodes consider a peer down.
 
@@ -177,6 +180,11 @@ class System:
 
     def start(self) -> Sequence[Sequence[str]]:
         """Return the commands that start this node, also after a crash. Each must stay in the foreground."""
+        raise NotImplementedError
+
+    @staticmethod
+    def start_for_pattern(folder: Path, address: str, options: Any, /) -> list[str]:
+        """Return the command of a server that stores a pattern's data in `folder`. Only those of backends/ have one."""
         raise NotImplementedError
 
     def connect(self) -> Any:
