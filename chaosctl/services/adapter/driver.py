@@ -3,8 +3,7 @@
 A `System` is built in, or the user writes it in a Python file, the *description*. The adapter of each node reads its
 `Instructions`, and makes all calls through a `SystemDriver`.
 
-A *client* is what `System.connect` returns, such as a database connection. Clients are reused until a call fails. A
-*probe* is a call outside the workload: the setup, a query, or the question whether the node is ready or leads.
+A *client* is what `System.connect` returns, such as a database connection. Clients are reused until a call fails.
 
     the method raises         which means
     Refused                   the operation certainly failed
@@ -114,9 +113,9 @@ class SystemDriver:
         node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
 
         self._idle_clients: list[Client] = []
-        # Probes have clients of their own. Otherwise a probe could find and drop a broken connection that the next
-        # operation would have met.
-        self._idle_probe_clients: list[Client] = []
+        # For the adapter's own calls: the setup, queries, and the questions whether the node is ready or leads. Such a
+        # call must not find and drop a broken connection that the next operation would have met.
+        self._idle_own_clients: list[Client] = []
         self._lock = threading.Lock()
         self._abort = abort
         self.container = AttachedContainer(node.container, node.listening, abort) if node.container else None
@@ -143,7 +142,7 @@ class SystemDriver:
         if type(self.system).setup is System.setup:
             return None
         try:
-            self._call_with_client(self._idle_probe_clients, self.system.setup)
+            self._call_with_client(self._idle_own_clients, self.system.setup)
         except (Refused, Indeterminate) as error:
             if isinstance(error, Refused) and error.code == ErrorCode.NOT_SUPPORTED:
                 self._abort(str(error))  # The file is wrong, so another try cannot help.
@@ -153,7 +152,7 @@ class SystemDriver:
     def why_not_ready(self) -> str | None:
         """Return why the node is not ready, or None if it is."""
         try:
-            is_ready = self._call_with_client(self._idle_probe_clients, self.system.is_ready)
+            is_ready = self._call_with_client(self._idle_own_clients, self.system.is_ready)
         except (Refused, Indeterminate) as error:
             return str(error) or type(error).__name__
         if not is_ready:
@@ -179,7 +178,7 @@ class SystemDriver:
         """Run a query, and write its result to the file that the runner waits for."""
         query = msgspec.convert(expand(msgspec.to_builtins(request.query)), type(request.query))  # With its secrets.
         try:
-            values = self._call_with_client(self._idle_probe_clients, self.system.query, query)
+            values = self._call_with_client(self._idle_own_clients, self.system.query, query)
             result = QueryResult.of(query, values)
         except (Refused, Indeterminate) as error:
             result = QueryResult(error=mask(str(error)))
@@ -222,7 +221,7 @@ class SystemDriver:
 
     def _term_led(self) -> int | None:
         """Return the term in which this node leads, or None if it does not lead. Raises Refused or Indeterminate."""
-        term = self._call_with_client(self._idle_probe_clients, self.system.term_led)
+        term = self._call_with_client(self._idle_own_clients, self.system.term_led)
         if isinstance(term, bool) or not isinstance(term, int | None):
             self._abort(f"term_led of the system description must return an integer or None, not {term!r}")
         return term

@@ -9,8 +9,7 @@ and the report. So the event is *held* back, and stored until it has been sent:
 - The steps of two-phase commit cannot write rows. Their events, which the role's callback `then` emits, go through an
   `_IntentLog`.
 
-A `gid` is the global ID of a transaction in two-phase commit. A `point` names a step, so that a fault can crash the
-node just before or after it.
+A `gid` is the global ID of a transaction in two-phase commit.
 """
 
 from collections.abc import AsyncIterator, Callable, Container, Iterator
@@ -314,8 +313,7 @@ class _IntentLog:
     3. Move the events to the node's *outbox*, which sends them to the runner (node/reporter.py).
        Delete them from the log.
 
-    After a crash, the server's list of prepared transactions shows whether step 2 took effect. A `gid` is the global ID
-    under which the server lists a transaction.
+    After a crash, the server's list of prepared transactions shows whether step 2 took effect.
     """
 
     def __init__(self, store: NodeStore, events: EventReporter, prefix: str) -> None:

@@ -5,7 +5,7 @@ the TCP proxy:
 
     runner --> adapter --> container  ==shares its network with==>  anchor --> proxy --> another container
 
-An *anchor* is a small container that keeps the network of one node across crashes, and redirects its connections.
+The modules:
 
     isolation.py   derives a project that shares nothing with the user's own, and files.py copies its folders
     engine.py      calls the engine, and cleanup.py removes what we have created there, however we end
