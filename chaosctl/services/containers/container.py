@@ -55,10 +55,11 @@ class Container(msgspec.Struct, frozen=True):
 
     def has_tcp_socket(self) -> bool:
         """Return whether the program listens for other containers, or has connected to one."""
-        for row in parse_tcp_table(anchor.tcp_table(self.anchor_socket), states={LISTEN, ESTABLISHED}):
-            if row.local_port == anchor.PROXY_PORT if row.state == ESTABLISHED else not row.is_on_loopback():
-                return True
-        return False
+        table = anchor.tcp_table(self.anchor_socket)
+        listens = any(not row.is_on_loopback() for row in parse_tcp_table(table, states={LISTEN}))
+        # Each connection that the program opens ends at the anchor's listener.
+        has_connected = any(row.local_port == anchor.PROXY_PORT for row in parse_tcp_table(table, states={ESTABLISHED}))
+        return listens or has_connected
 
 
 class AttachedContainer:

@@ -142,10 +142,8 @@ class ContainerProxy(TcpProxy):
     async def _has_keep_alive(self, endpoint: Endpoint) -> bool:
         """Look in the container's own network. There, a redirected connection does not show the proxy's port."""
         try:
-            (_host, its_port), (_host, our_port) = (
-                endpoint.stream.socket.getpeername(),
-                endpoint.stream.socket.getsockname(),
-            )
+            _host, its_port = endpoint.stream.socket.getpeername()
+            _host, our_port = endpoint.stream.socket.getsockname()
             table = await trio.to_thread.run_sync(anchor.tcp_table, self._anchor_of(endpoint.nodes[0]))
         except OSError:
             return True

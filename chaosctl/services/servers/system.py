@@ -289,10 +289,11 @@ def load_system(kind: str) -> type[System]:
 
     activate_file(kind)
     system: type[System] = load_user_object(kind, "class that derives from System", _is_system)
-    for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
-        declared = getattr(system, name, None)
-        if not isinstance(declared, tuple) or not getattr(system, "ports", None):
-            raise BadInput(f"{kind}: {system.__name__} needs `{name}`, a tuple such as {example}.")
+    ports = getattr(system, "ports", None)
+    if not isinstance(ports, tuple) or not ports:
+        raise BadInput(f"{kind}: {system.__name__} needs `ports`, a tuple such as (6379,).")
+    if not isinstance(system.workloads, tuple):
+        raise BadInput(f'{kind}: {system.__name__} needs `workloads`, a tuple such as ("key-value",).')
     return system
 
 
