@@ -4,6 +4,8 @@ Starts its own MariaDB, commits 4,000 transactions that way, and counts the rows
 finds the missing ones: still prepared. It needs mariadb-server and `pip install pymysql`.
 """
 
+import os
+import shutil
 import subprocess
 import tempfile
 import time
@@ -13,17 +15,13 @@ from pathlib import Path
 
 import pymysql
 
-from chaosctl.services.backends.launch import BackendServer
-from chaosctl.services.linux.users import current_user
-
-ADDRESS = "@:lost-commit"
+SERVER = shutil.which("mariadbd") or "/usr/sbin/mariadbd"
 UNKNOWN_XID = 1397
 THREADS, COMMITS = 8, 500
 
 
 def connect():
-    socket = "\0" + ADDRESS.removeprefix("@")
-    return pymysql.connect(unix_socket=socket, user=current_user(), autocommit=True, ssl_disabled=True)
+    return pymysql.connect(unix_socket=str(socket), autocommit=True, ssl_disabled=True)
 
 
 def run(connection, statement):
@@ -33,11 +31,11 @@ def run(connection, statement):
 
 
 @contextmanager
-def running(folder):
-    """Run a server on this data directory for the duration of the block."""
-    mariadb = BackendServer("mariadb", folder, ADDRESS)
-    with subprocess.Popen(mariadb.command(), stderr=subprocess.DEVNULL) as process:
-        while not mariadb.is_serving():
+def running():
+    """Run the server for the duration of the block. Its socket is in a private folder, so it needs no accounts."""
+    command = [SERVER, *options, f"--socket={socket}", "--skip-networking", "--skip-grant-tables"]
+    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
+        while process.poll() is None and not socket.exists():
             time.sleep(0.05)
         yield connect()
         process.terminate()
@@ -61,9 +59,10 @@ def commit_many(thread):
 
 
 with tempfile.TemporaryDirectory() as place:
-    folder = Path(place, "data")
-    Path(place).chmod(0o755)
-    with running(folder) as client:
+    socket = Path(place, "socket")
+    options = ["--no-defaults", f"--datadir={place}/data", f"--tmpdir={place}", f"--user={os.geteuid()}"]
+    subprocess.run(["mariadb-install-db", *options, "--skip-test-db"], capture_output=True, check=True)
+    with running() as client:
         ((version,),) = run(client, "SELECT version()")
         run(client, "CREATE DATABASE test")
         run(client, "CREATE TABLE test.t (id varchar(20) PRIMARY KEY)")
@@ -73,5 +72,5 @@ with tempfile.TemporaryDirectory() as place:
         print(
             f"MariaDB {version}: {THREADS * COMMITS} commits were acknowledged, {THREADS * COMMITS - rows} are missing."
         )
-    with running(folder) as client:
+    with running() as client:
         print(f"After a restart, {len(run(client, 'XA RECOVER'))} transactions are prepared.")
