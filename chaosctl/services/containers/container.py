@@ -23,8 +23,9 @@ import msgspec
 
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.containers import anchor
-from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table
+from chaosctl.support.masking import mask_bytes
 from chaosctl.support.units import NS_PER_S
 
 MAX_KILL_S = 10.0
@@ -54,10 +55,11 @@ class Container(msgspec.Struct, frozen=True):
 
     def has_tcp_socket(self) -> bool:
         """Return whether the program listens for other containers, or has connected to one."""
-        for row in parse_tcp_table(anchor.tcp_table(self.anchor_socket), states={LISTEN, ESTABLISHED}):
-            if row.local_port == anchor.PROXY_PORT if row.state == ESTABLISHED else not row.is_on_loopback():
-                return True
-        return False
+        table = anchor.tcp_table(self.anchor_socket)
+        listens = any(not row.is_on_loopback() for row in parse_tcp_table(table, states={LISTEN}))
+        # Each connection that the program opens ends at the anchor's listener.
+        has_connected = any(row.local_port == anchor.PROXY_PORT for row in parse_tcp_table(table, states={ESTABLISHED}))
+        return listens or has_connected
 
 
 class AttachedContainer:
@@ -157,6 +159,7 @@ def _docker(*arguments: str, timeout_s: float | None = None) -> str:
     except subprocess.TimeoutExpired:
         raise TimeoutError(f"no result within {timeout_s:g} s") from None
     if result.returncode:
-        output = " ".join((result.stdout + result.stderr).decode(errors="replace").split())
+        # Mask before the cut, because the end of a secret is not recognised.
+        output = " ".join(mask_bytes(result.stdout + result.stderr).decode(errors="replace").split())
         raise OSError(f"status {result.returncode} {output[-MAX_QUOTED_CHARS:]}".strip())
     return result.stdout.decode(errors="replace")

@@ -6,6 +6,7 @@ Their adapters start them (container.py). Only a service with `once` has no adap
 import math
 import re
 import secrets
+import shutil
 import signal
 from collections import defaultdict
 from collections.abc import Callable, Collection
@@ -16,8 +17,10 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, hide_project_secrets, read_project
+from chaosctl.experiment.compose.credentials import hide_project_secrets
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
 from chaosctl.experiment.compose.servers import access_to, data_folders
+from chaosctl.experiment.compose.services import unsafe_settings
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
 from chaosctl.services.containers.container import Container
@@ -57,20 +60,25 @@ class Containers:
         original = read_project([Path(file) for file in system.compose_files], variables)
         self._hide_password = hide_project_secrets(original)
         self._service_of_node = {node: name for name in system.services for node in system.replicas().get(name, [name])}
-        services = {node: self._with_environment(name, original) for node, name in self._service_of_node.items()}
+        services = {node: self._service_to_start(name, original) for node, name in self._service_of_node.items()}
 
         run = secrets.token_hex(2)
         name = f"{self._owner.name}-{run}"
         labels = self._owner.labels | {PROJECT_LABEL: name}
         self.project = IsolatedProject(name, original, services, labels, self._owner.folder / run)
 
-    def _with_environment(self, name: str, original: ComposeProject) -> ComposeService:
-        """Return a service of the project with the variables that the experiment adds."""
+    def _service_to_start(self, name: str, original: ComposeProject) -> ComposeService:
+        """Return a service of the project with the variables that the experiment adds. Raises RunError."""
         table = self._system.services[name]
         assert table.container is not None, "loading has given one to each service"
         if table.container.service not in original.services:
             raise RunError(f"{self._system.compose_files[0]} no longer has the service {table.container.service}.")
         service = original.services[table.container.service]
+        # A saved experiment loads without its Compose file, which may have changed since.
+        if unsafe := " and ".join(unsafe_settings(service, original)):
+            raise RunError(
+                f"{self._system.compose_files[0]}: {service.name} now {unsafe}, so it could touch real data."
+            )
         added = masking.expand(({} if table.kind else self._system.environment) | table.environment)
         return replace(service, settings=service.settings | {"environment": service.environment | added})
 
@@ -105,6 +113,7 @@ class Containers:
         """Remove the containers with their networks and volumes. The images stay until chaosctl exits."""
         with self._engine, suppress(OSError):  # If the engine has stopped, the next start removes them.
             remove_labelled(self._engine, f"{PROJECT_LABEL}={self.project.name}")
+        shutil.rmtree(self.project.socket_folder, ignore_errors=True)  # A later run may get the same random name.
 
     async def _find_anchor_image(self) -> str:
         tags = [tag for image in self._engine.images("python") for tag in image["RepoTags"] or ()]

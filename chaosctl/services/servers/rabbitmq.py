@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.experiment.compose.servers import Login
-from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import BacklogQuery, QueueQuery, queue_lengths
 from chaosctl.services.servers.system import VERSION_PATTERN, System, SystemOptions
@@ -71,6 +71,7 @@ class RabbitMq(System):
     ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
     workloads = ("queue",)
     queries = ("queue", "backlog")
+    is_broker = True
     failure_timeout_s = NET_TICK_S * 0.75  # The earliest moment at which a node counts as down.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
     Options = RabbitMqOptions

@@ -23,6 +23,7 @@ import importlib
 import re
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Any, ClassVar
 
 import msgspec
@@ -30,7 +31,7 @@ import msgspec
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.containers.container import Container
-from chaosctl.services.linux.ports import Address, split_address
+from chaosctl.services.linux.addresses import Address, split_address
 from chaosctl.services.linux.programs import find_program, parse_version
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.errors import BadInput
@@ -148,6 +149,8 @@ class System:
     """The kinds of queries that `query` answers, such as "sql"."""
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
+    is_broker: ClassVar[bool] = False
+    """Whether it only passes messages on. Otherwise the replicas of a program are taken to share their data in it."""
     failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S
     """The shortest silence after which nodes consider a peer down.
 
@@ -177,6 +180,11 @@ class System:
 
     def start(self) -> Sequence[Sequence[str]]:
         """Return the commands that start this node, also after a crash. Each must stay in the foreground."""
+        raise NotImplementedError
+
+    @staticmethod
+    def start_for_pattern(folder: Path, address: str, options: Any, /) -> list[str]:
+        """Return the command of a server that stores a pattern's data in `folder`. Only those of backends/ have one."""
         raise NotImplementedError
 
     def connect(self) -> Any:
@@ -281,10 +289,11 @@ def load_system(kind: str) -> type[System]:
 
     activate_file(kind)
     system: type[System] = load_user_object(kind, "class that derives from System", _is_system)
-    for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
-        declared = getattr(system, name, None)
-        if not isinstance(declared, tuple) or not getattr(system, "ports", None):
-            raise BadInput(f"{kind}: {system.__name__} needs `{name}`, a tuple such as {example}.")
+    ports = getattr(system, "ports", None)
+    if not isinstance(ports, tuple) or not ports:
+        raise BadInput(f"{kind}: {system.__name__} needs `ports`, a tuple such as (6379,).")
+    if not isinstance(system.workloads, tuple):
+        raise BadInput(f'{kind}: {system.__name__} needs `workloads`, a tuple such as ("key-value",).')
     return system
 
 

@@ -1,0 +1,70 @@
+"""What keeps the user's data and secrets safe in a Compose project. The engine and Compose are stand-ins here."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+from unittest.mock import MagicMock
+
+import pytest
+
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService
+from chaosctl.experiment.model import ContainerTable, ServiceTable, SystemTable
+from chaosctl.services.containers import project
+from chaosctl.services.containers.container import MAX_QUOTED_CHARS, AttachedContainer, Container
+from chaosctl.support.errors import RunError
+from chaosctl.support.masking import mask
+
+SAVED_SYSTEM = SystemTable(
+    compose=["compose.yaml"], services={"api": ServiceTable(container=ContainerTable(service="api"))}
+)
+"""As in the experiment that a run has saved, which loads without a look at the Compose file."""
+
+
+@pytest.fixture
+def containers_with(monkeypatch):
+    """Return a function that prepares a run, whose Compose file gives its one service these settings."""
+    owner = MagicMock(folder=Path.cwd(), labels={})
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    monkeypatch.setattr(project, "connect_to_engine", MagicMock)
+    monkeypatch.setattr(project, "this_owner", lambda: owner)
+
+    def prepare(**settings):
+        original = ComposeProject({"api": ComposeService("api", settings, mounts=[])}, settings={})
+        monkeypatch.setattr(project, "read_project", lambda _files, _variables: original)
+        return project.Containers(SAVED_SYSTEM, omitted_folders=[])
+
+    return prepare
+
+
+def test_a_saved_experiment_is_refused_if_its_compose_file_now_reaches_real_data(containers_with):
+    with pytest.raises(RunError, match="api now has the volumes of container:real-db"):
+        containers_with(volumes_from=["container:real-db"])
+
+
+def test_a_run_leaves_no_folder_whose_random_name_a_later_run_could_get(containers_with):
+    containers = containers_with()
+    containers.project.socket_folder.mkdir()
+    Path(containers.project.anchor_socket("api")).touch()
+
+    containers.remove()
+
+    assert not containers.project.socket_folder.exists()
+
+
+@pytest.mark.parametrize("name", ["STRIPE_KEY", "NPM_TOKEN"])
+def test_the_secret_in_a_build_argument_is_masked(containers_with, name):
+    containers_with(build={"args": {name: "sk_test_4eC39", "UNSET_KEY": None}})
+
+    assert "sk_test_4eC39" not in mask("RUN ./configure sk_test_4eC39")
+
+
+def test_the_end_of_a_secret_is_masked_where_an_error_cuts_the_output_of_docker(monkeypatch):
+    secret = "eyJhbGciOiJI" + "x" * MAX_QUOTED_CHARS
+    monkeypatch.setenv("TOKEN", secret)
+    monkeypatch.setenv("CHAOSCTL_SECRETS", "TOKEN")
+    failure = subprocess.CompletedProcess([], 1, stdout=b"", stderr=f"{secret} is invalid".encode())
+    monkeypatch.setattr(subprocess, "run", lambda *_, **__: failure)
+
+    with pytest.raises(SystemExit, match=r"\$\{TOKEN\} is invalid"):
+        AttachedContainer(Container("api", "anchor", "socket"), listening={}, abort=sys.exit)
