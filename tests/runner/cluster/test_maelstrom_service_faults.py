@@ -12,7 +12,7 @@ from chaosctl.analysis.history.calls import calls_of
 from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
-from tests.runner import asks_service
+from tests.runner.cluster import asks_service
 
 AS_PATTERN = 'pattern = "asks-service"'
 AS_COMMAND = f"command = {json.dumps([sys.executable, asks_service.__file__])}"
@@ -34,7 +34,7 @@ def make_experiment(fault, system=AS_PATTERN):
 
 @pytest.fixture(autouse=True)
 def _install_pattern(install):
-    install("asks-service", "tests.runner.asks_service:ASKS_SERVICE")
+    install("asks-service", "tests.runner.cluster.asks_service:ASKS_SERVICE")
 
 
 @pytest.mark.parametrize(

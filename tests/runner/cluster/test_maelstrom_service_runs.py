@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 pytestmark = pytest.mark.processes
-PROXY_PROGRAM = Path(__file__).parents[2] / "examples" / "services" / "proxy.py"
+PROXY_PROGRAM = Path(__file__).parents[3] / "examples" / "services" / "proxy.py"
 
 
 def make_experiment(service, fault="", timeout="30s"):
