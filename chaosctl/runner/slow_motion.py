@@ -9,8 +9,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from chaosctl.analysis.verdict.machine import slowdown_needed
+from chaosctl.runner.control_run import run_with_control
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.refusals import run_with_control
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown

@@ -82,7 +82,7 @@ class _Database:
                 yield place[0], old_row, new_row
 
 
-class Watcher:
+class ChangeWatcher:
     """Measures the changes and the backlog. It must see every labelled message."""
 
     def __init__(self, experiment: Experiment, queries: Queries) -> None:

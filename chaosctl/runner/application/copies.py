@@ -172,7 +172,7 @@ class Copies:
         """Report a copy as one operation, and return whether it has passed.
 
         One that fails although all its requests were answered counts as refused. So a control run without faults tells
-        whether it has only used something up (refusals.py).
+        whether it has only used something up (control_run.py).
         """
         row = Operation(index=0, time=self.clock.now_ns(), process=0, type="ok", f=SCENARIO, node=node)
         if why := _why_failed(copy, course):

@@ -3,10 +3,10 @@
 Services talk through sockets, and not through the router, so a *carrier* must pass their traffic. The file describes
 them and may be wrong, so a preflight tries them first. The file also chooses the class and the driver:
 
-    the file has          deployment           driver
-    neither of these      ServiceDeployment    Timed
-    stepwise              ServiceDeployment    Steps
-    requests of its own   EffectsDeployment    Trials if it has trials, and otherwise as above
+    the file has          deployment              driver
+    neither of these      ServiceDeployment       Timed
+    stepwise              ServiceDeployment       Steps
+    requests of its own   OwnRequestsDeployment   Trials if it has trials, and otherwise as above
 """
 
 import os
@@ -26,7 +26,7 @@ from chaosctl.experiment.service import transport_of
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.changes import Watcher
+from chaosctl.runner.application.changes import ChangeWatcher
 from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
@@ -152,8 +152,8 @@ class ServiceDeployment(Deployment):
                 self.parts.journal.beyond_network_faults(name, why)
 
 
-class EffectsDeployment(ServiceDeployment):
-    """For a file with a scenario or with effects: the preflight, each recovery and the end all wait for effects."""
+class OwnRequestsDeployment(ServiceDeployment):
+    """For a scenario or declared operations. The preflight, each recovery and the end wait for any declared effects."""
 
     every_node_serves = True
 
@@ -242,7 +242,7 @@ class EffectsDeployment(ServiceDeployment):
         if not parts.experiment.has_trials:
             return super().make_driver(schedule, search)
         client = TrialClient(parts.experiment.system, self._relay, parts.members, parts.journal, parts.clock)
-        watcher = Watcher(parts.experiment, self._queries)
+        watcher = ChangeWatcher(parts.experiment, self._queries)
         assert self._router.labeller, "the messages of an application have labels"
         self._router.labeller.observers += [client.saw_message, watcher.saw_message]
         return Trials(self._application, watcher, client, schedule, self.recovery, search)
@@ -301,7 +301,7 @@ def install_services(
 ) -> Iterator[Deploy]:
     """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
     data_folders = {node: Path(data_directory(node)) for node in experiment.system.node_names()}
-    deployment_class = EffectsDeployment if experiment.has_own_requests else ServiceDeployment
+    deployment_class = OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
     with (
         _mount_disks(experiment, list(data_folders.values())) as why_not,
         _make_carrier(experiment, system_class, seed, data_folders) as carrier,

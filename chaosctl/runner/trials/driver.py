@@ -29,7 +29,7 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.changes import Watcher
+from chaosctl.runner.application.changes import ChangeWatcher
 from chaosctl.runner.application.relay import Answer
 from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.recovery import Recovery
@@ -58,7 +58,7 @@ class Trials:
     """The driver that runs trials."""
 
     application: Application
-    watcher: Watcher
+    watcher: ChangeWatcher
     client: TrialClient
     schedule: Schedule
     recovery: Recovery

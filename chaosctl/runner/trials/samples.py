@@ -20,7 +20,7 @@ from chaosctl.analysis.history.changes import Measure
 from chaosctl.analysis.history.effects import Trace
 from chaosctl.faults.network.labelled import LabelledMessage, common_label
 from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.changes import Watcher
+from chaosctl.runner.application.changes import ChangeWatcher
 from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.trials.client import QUIET_NS, MessageKind, TrialClient
 from chaosctl.runner.trials.walk import Diverged, Sample, Scenario, Target, Walk, Way
@@ -73,7 +73,7 @@ class Sampler:
     """Takes the samples. Scenarios serve their ports in `nursery`."""
 
     application: Application
-    watcher: Watcher
+    watcher: ChangeWatcher
     client: TrialClient
     nursery: trio.Nursery
     scenarios: list[Scenario] = field(default_factory=list)

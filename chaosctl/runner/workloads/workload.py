@@ -132,7 +132,7 @@ class Workload:
     to a node that has stopped answering.
     """
     exhaustible = frozenset[str]()
-    """Operations that a healthy system may refuse for ever, because money or stock is used up. See refusals.py."""
+    """Operations that a healthy system may refuse for ever, because money or stock is used up. See control_run.py."""
     exclusive: ClassVar[frozenset[str]] = frozenset()
     """Operations on something that only one client can hold, such as a lock.
 
