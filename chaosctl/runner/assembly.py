@@ -13,11 +13,11 @@ from chaosctl.faults.network.network import Network
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.host import Settings
 from chaosctl.node.seeds import LazyRandom, random_stream
+from chaosctl.runner.cluster.backends import Backends
 from chaosctl.runner.cluster.launch import LaunchConfig
 from chaosctl.runner.cluster.listener import NodeListener
 from chaosctl.runner.cluster.maelstrom_services import create_services
 from chaosctl.runner.cluster.members import Members
-from chaosctl.runner.cluster.servers import Servers
 from chaosctl.runner.cluster.system_control import SystemControl
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import Plan
@@ -58,7 +58,7 @@ def assemble(
         journal.fault(row)
         deployment.saw_fault(row)
 
-    control = SystemControl(parts.placement, plan.seed, journal, parts.members, parts.servers, parts.router)
+    control = SystemControl(parts.placement, plan.seed, journal, parts.members, parts.backends, parts.router)
     # The driver of a stepwise run adds the faults one at a time.
     schedule = Schedule([] if experiment.stepwise else experiment.faults, control, record_fault, plan.faults_end_ns)
     script = Script(experiment.workload.script, plan.workload, control, parts.clients)
@@ -79,17 +79,17 @@ def assemble(
         schedule=schedule,
         commands=control.commands,
     )
-    _connect(conductor, parts.servers, runtime)
+    _connect(conductor, parts.backends, runtime)
     return conductor
 
 
 def _make_parts(plan: Plan, journal: Journal, site: Site | None) -> Parts:
-    """Build the nodes, their servers, the network between them, and the clients."""
+    """Build the nodes, their backends, the network between them, and the clients."""
     experiment = plan.experiment
     subject = plan.subject
     runtime = journal.runtime
-    servers = Servers(subject.backend_servers(site.folder.path) if site else [], runtime, journal)
-    members = Members(subject.nodes, _launch_config(plan, servers, runtime, site), runtime, journal)
+    backends = Backends(subject.backends(site.folder.path) if site else [], runtime, journal)
+    members = Members(subject.nodes, _launch_config(plan, backends, runtime, site), runtime, journal)
     network = Network(experiment.network, subject.placement, random_stream(plan.seed, "network"))
     maelstrom_services = create_services(LazyRandom(plan.seed, "services"))
     router = subject.router_class(runtime, network, members, journal, maelstrom_services)
@@ -103,7 +103,7 @@ def _make_parts(plan: Plan, journal: Journal, site: Site | None) -> Parts:
         clock=RunClock(journal),
         journal=journal,
         members=members,
-        servers=servers,
+        backends=backends,
         router=router,
         clients=Clients(
             experiment.workload, plan.workload, subject.serving_nodes, plan.seed, journal, router.route_request
@@ -111,7 +111,7 @@ def _make_parts(plan: Plan, journal: Journal, site: Site | None) -> Parts:
     )
 
 
-def _launch_config(plan: Plan, servers: Servers, runtime: Runtime, site: Site | None) -> LaunchConfig:
+def _launch_config(plan: Plan, backends: Backends, runtime: Runtime, site: Site | None) -> LaunchConfig:
     system = plan.experiment.system
     subject = plan.subject
     program = subject.node_program()
@@ -125,14 +125,14 @@ def _launch_config(plan: Plan, servers: Servers, runtime: Runtime, site: Site | 
         slowdown=runtime.slowdown,
         events=True,
         disk_sync=plan.experiment.disk.sync,
-        broker=servers.broker_address(),
+        broker=backends.broker_address(),
     )
     leader_event, stepped_down_event = subject.leader_events()
     return LaunchConfig(
         program=program,
         settings=settings,
         directory=site.folder.data_directory if site else lambda _node: "",
-        databases=servers.addresses(),
+        databases=backends.addresses(),
         leader_event=leader_event,
         stepped_down_event=stepped_down_event,
         restarts_after_exit=system.on_exit == "restart",
@@ -142,12 +142,12 @@ def _launch_config(plan: Plan, servers: Servers, runtime: Runtime, site: Site | 
     )
 
 
-def _connect(conductor: Conductor, servers: Servers, runtime: Runtime) -> None:
+def _connect(conductor: Conductor, backends: Backends, runtime: Runtime) -> None:
     """Set the callbacks that lead from the runtime back to the parts that were built after it."""
 
     def handle_exit(name: str, incarnation: int, status: int) -> None:
-        if name in servers.names:
-            servers.saw_exit(name, incarnation, status)
+        if name in backends.names:
+            backends.saw_exit(name, incarnation, status)
         else:
             # A node that a fault has asked to end, and that did so without an error, has answered all its requests.
             has_drained = status == 0 and conductor.members.by_name[name].is_exiting

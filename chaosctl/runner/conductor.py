@@ -2,7 +2,7 @@
 
 `run.conduct` calls the phases in this order:
 
-    start                 start the servers and nodes; the moment at which they are ready is *time 0*
+    start                 start the backends and nodes; the moment at which they are ready is *time 0*
     run_load_and_faults   clients send the workload while faults begin and end
     run_grace_period      the *grace period*: the workload goes on without faults, so that the system can recover
     wait_for_reads        if reads still fail, wait until they succeed

@@ -1,1 +1,1 @@
-"""The nodes and servers of a run, the messages between them, and the handles by which faults reach both."""
+"""The nodes and backends of a run, the messages between them, and the handles by which faults reach both."""

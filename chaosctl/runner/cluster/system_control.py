@@ -1,4 +1,4 @@
-"""Applies faults, such as crashes and partitions, to the nodes, servers and network of a running system.
+"""Applies faults, such as crashes and partitions, to the nodes, backends and network of a running system.
 
 The package `faults` knows only the interface `Control`, so that it works on processes and in simulation alike. This
 module passes each call on to the part of the runner that owns the target.
@@ -7,10 +7,10 @@ module passes each call on to the part of the runner that owns the target.
 from chaosctl.experiment.placement import NodesByRole
 from chaosctl.node.messages import Disk, Message
 from chaosctl.node.seeds import random_stream
+from chaosctl.runner.cluster.backends import Backends
 from chaosctl.runner.cluster.commands import Commands
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
-from chaosctl.runner.cluster.servers import Servers
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 
@@ -24,17 +24,17 @@ class SystemControl:
         seed: int,
         journal: Journal,
         members: Members,
-        servers: Servers,
+        backends: Backends,
         router: Router,
     ) -> None:
         self.members = members
-        self.backend_servers = servers
+        self.backends = backends
         self.router = router
         self.commands = commands = Commands(journal)
         clock = RunClock(journal)
 
         self.nodes = members.names
-        self.servers = servers.names  # `Control` wants only the names here. `backend_servers` controls them.
+        self.servers = backends.names
         self.placement = placement
         self.has_labels = router.has_labels
         self.random = random_stream(seed, "faults")
@@ -45,8 +45,8 @@ class SystemControl:
         self.leaders = members.leaders
         self.arm = members.arm
         self.terminate = members.terminate
-        self.fill = servers.fill
-        self.free = servers.free
+        self.fill = backends.fill
+        self.free = backends.free
         self.begin_command = commands.begin
         self.end_command = commands.end
         self.home = router.home
@@ -54,7 +54,7 @@ class SystemControl:
         self.remove_effect = router.remove_effect
 
     def live(self) -> list[str]:
-        return [*self.members.live(), *self.backend_servers.live()]
+        return [*self.members.live(), *self.backends.live()]
 
     def crash(self, node: str) -> None:
         self._owner(node).kill(node)
@@ -64,9 +64,9 @@ class SystemControl:
         self.router.network.cut_power(node)
 
     def restart(self, node: str, disk: str = "keep", lost: int = 1) -> None:
-        """Restart a node or a server. With `disk` "lose-tail", a node first loses its last `lost` syncs."""
+        """Restart a node or a backend. With `disk` "lose-tail", a node first loses its last `lost` syncs."""
         if node in self.servers:
-            self.backend_servers.restart(node)
+            self.backends.restart(node)
         else:
             self.members.restart(node, lost_syncs=lost if disk == "lose-tail" else 0, wipe=disk == "wipe")
 
@@ -88,5 +88,5 @@ class SystemControl:
                 self.members.saw_disk_repair(node)
         self.members.send_control(node, message)
 
-    def _owner(self, name: str) -> Members | Servers:
-        return self.backend_servers if name in self.servers else self.members
+    def _owner(self, name: str) -> Members | Backends:
+        return self.backends if name in self.servers else self.members

@@ -8,9 +8,9 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.placement import NodesByRole
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
+from chaosctl.runner.cluster.backends import Backends
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
-from chaosctl.runner.cluster.servers import Servers
 from chaosctl.runner.drivers import Driver, Timed
 from chaosctl.runner.health import Health
 from chaosctl.runner.recording.clock import RunClock
@@ -44,7 +44,7 @@ class Parts(NamedTuple):
     clock: RunClock
     journal: Journal
     members: Members
-    servers: Servers
+    backends: Backends
     router: Router
     clients: Clients
 
@@ -77,8 +77,8 @@ class Deployment:
         """Carry the messages that do not pass through the router, until cancelled."""
 
     async def start(self) -> None:
-        """Start servers and nodes, and return when they are ready. Raises RunError if too many are not."""
-        await self.parts.servers.start_all()
+        """Start backends and nodes, and return when they are ready. Raises RunError if too many are not."""
+        await self.parts.backends.start_all()
         ready_nodes: list[str] = []
         for nodes in self.parts.experiment.system.start_order():
             await self._prepare_start(ready_nodes)

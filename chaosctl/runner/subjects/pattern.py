@@ -16,8 +16,8 @@ from chaosctl.node.node import Node
 from chaosctl.node.pattern import server_of
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import load_workload
+from chaosctl.runner.cluster.backends import BackendState, create_backends
 from chaosctl.runner.cluster.launch import NodeProgram
-from chaosctl.runner.cluster.servers import ServerState, create_servers
 from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.deployment import Deployment
@@ -67,8 +67,8 @@ class PatternSubject(Subject):
         """The kind of real database server of each node that has one."""
         self.broker_sync = pattern.broker(system.options)
         """The sync policy of the real message broker, or None without one."""
-        self.server_kinds = sorted({*self.databases.values(), *(["redis"] if self.broker_sync else [])})
-        self.can_run_slower = not self.server_kinds
+        self.backend_kinds = sorted({*self.databases.values(), *(["redis"] if self.broker_sync else [])})
+        self.can_run_slower = not self.backend_kinds
 
     # Defaults.
 
@@ -99,7 +99,7 @@ class PatternSubject(Subject):
 
     # What it needs from the machine.
 
-    def _servers_with_disk_faults(self) -> frozenset[str]:
+    def _backends_with_disk_faults(self) -> frozenset[str]:
         """Return the database servers that are the target of a disk fault."""
         disk_faults = [fault for fault in self.experiment.faults if fault.kind == "disk"]
         targets = {name for fault in disk_faults for name in target_names(fault.target)}
@@ -110,17 +110,17 @@ class PatternSubject(Subject):
         return self.experiment
 
     def node_timeouts(self) -> list[TimeLimit]:
-        if self.server_kinds:
+        if self.backend_kinds:
             return super().node_timeouts()
         lengths = self.timeouts.seconds_by_option
         return [TimeLimit(length, f"system.options.{name}") for name, length in lengths.items() if length > 0]
 
     def why_not_simulated(self, file: Path) -> str:
-        if not self.server_kinds:
+        if not self.backend_kinds:
             return ""
         option = "backend" if self.databases else "broker"
         return (
-            f"system.options.{option}: {' and '.join(self.server_kinds)} cannot be simulated. "
+            f"system.options.{option}: {' and '.join(self.backend_kinds)} cannot be simulated. "
             'Use `chaosctl run` without --simulate, and set runtimes = ["processes"] and why in [expect].'
         )
 
@@ -129,15 +129,15 @@ class PatternSubject(Subject):
 
     def check_machine(self) -> None:
         not_run = f"{self.experiment.name}: unknown, not run"
-        for kind in self.server_kinds:
+        for kind in self.backend_kinds:
             if install_command := load_system(kind).install_command():
                 raise MissingRequirement(f"{not_run}: {kind} is not installed. Run: {install_command}")
         # A disk that a fault can fill is a file system of its own, which must be mounted.
-        if self._servers_with_disk_faults() and (why_not := enter_mount_namespace()):
+        if self._backends_with_disk_faults() and (why_not := enter_mount_namespace()):
             raise MissingRequirement(f"{not_run}: {why_not}")
 
-    def backend_servers(self, run_folder: Path) -> list[ServerState]:
-        return create_servers(self.databases, self.broker_sync, self._servers_with_disk_faults(), run_folder)
+    def backends(self, run_folder: Path) -> list[BackendState]:
+        return create_backends(self.databases, self.broker_sync, self._backends_with_disk_faults(), run_folder)
 
     # How it runs.
 

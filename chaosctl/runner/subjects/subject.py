@@ -14,9 +14,9 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.placement import NodesByRole
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.node.pattern import Pattern
+from chaosctl.runner.cluster.backends import BackendState
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.cluster.router import Router
-from chaosctl.runner.cluster.servers import ServerState
 from chaosctl.runner.programs import resolve_programs
 from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
@@ -123,8 +123,8 @@ class Subject:
     def check_machine(self) -> None:
         """Raise MissingRequirement if this machine lacks a server or a permission."""
 
-    def backend_servers(self, run_folder: Path) -> list[ServerState]:
-        """Return the servers that run beside the nodes, without starting them."""
+    def backends(self, run_folder: Path) -> list[BackendState]:
+        """Return the databases and brokers that run beside the nodes, without starting them."""
         return []
 
     # How it runs.

@@ -1,4 +1,4 @@
-"""The backend servers of a pattern on real processes: one database per node, and a message broker.
+"""The *backends* of a pattern on real processes: one database per node, and a message broker.
 
 A pattern's storage is normally simulated, but can be a real PostgreSQL, MariaDB or Redis. Faults can hit a server and
 its node separately. Data lives below `servers/` in the run's folder and is removed afterwards; logs stay.
@@ -40,8 +40,8 @@ MAX_FAILED_START_NS = 2 * NS_PER_S
 """An exit this soon after a restart means that the data was still locked, and is not an error."""
 
 
-class ServerState(msgspec.Struct):
-    """One backend server and the state of its process."""
+class BackendState(msgspec.Struct):
+    """One backend and the state of its process."""
 
     name: str
     node: str
@@ -63,9 +63,9 @@ class ServerState(msgspec.Struct):
     is_full: bool = False
 
 
-def create_servers(
+def create_backends(
     databases: Mapping[str, Backend], broker_sync: BrokerSync | None, with_small_disk: Collection[str], run_folder: Path
-) -> list[ServerState]:
+) -> list[BackendState]:
     """Return a database for each of these nodes, and a broker if it has a sync policy, without starting them."""
     root = run_folder.absolute() / "servers"
     states = []
@@ -76,7 +76,7 @@ def create_servers(
         address = f"@:chaosctl-{secrets.token_hex(6)}-{name}"
         database = BackendServer(kind, data, address)
         states.append(
-            ServerState(
+            BackendState(
                 name,
                 node,
                 kind,
@@ -89,44 +89,44 @@ def create_servers(
     if broker_sync is not None:
         data = root / MESSAGE_BROKER / "data"
         redis = BackendServer("redis", data, str(data), {"sync": broker_sync})
-        states.append(ServerState(MESSAGE_BROKER, RUNNER, "redis", server=redis, folder=data, address=str(data)))
+        states.append(BackendState(MESSAGE_BROKER, RUNNER, "redis", server=redis, folder=data, address=str(data)))
     return states
 
 
-class Servers:
-    """Starts, kills, pauses and restarts backend servers, as `Members` does for nodes."""
+class Backends:
+    """Starts, kills, pauses and restarts backends, as `Members` does for nodes."""
 
-    def __init__(self, states: Collection[ServerState], runtime: Runtime, journal: Journal) -> None:
-        self._servers = {state.name: state for state in states}
+    def __init__(self, states: Collection[BackendState], runtime: Runtime, journal: Journal) -> None:
+        self._states = {state.name: state for state in states}
         self._runtime = runtime
         self._journal = journal
-        self.names = tuple(self._servers)
+        self.names = tuple(self._states)
 
     def addresses(self) -> dict[str, str]:
         """Return the value of `Settings.database` for each node."""
         return {
             state.node: f"{state.kind}:{state.address}"
-            for name, state in self._servers.items()
+            for name, state in self._states.items()
             if name != MESSAGE_BROKER
         }
 
     def broker_address(self) -> str:
         """Return the value of `Settings.broker`, which is empty without a broker."""
-        return self._servers[MESSAGE_BROKER].address if MESSAGE_BROKER in self._servers else ""
+        return self._states[MESSAGE_BROKER].address if MESSAGE_BROKER in self._states else ""
 
     async def start_all(self) -> None:
         """Create and start all servers, and wait until they are ready. Raises RunError if one is not."""
         templates: dict[str, Path] = {}  # The first data folder of each kind. Further servers get a copy of it.
-        for state in self._servers.values():
+        for state in self._states.values():
             await trio.to_thread.run_sync(_create_data, state, templates.get(state.kind))
             templates.setdefault(state.kind, state.folder)
-        for state in self._servers.values():
+        for state in self._states.values():
             if state.has_small_disk:  # Not in a worker thread, which may be outside the mount namespace.
                 small_disk.put_on_small_disk(state.folder)
 
-        for name in self._servers:
+        for name in self._states:
             self._start(name)
-        for name, state in self._servers.items():
+        for name, state in self._states.items():
             with trio.move_on_after(READY_TIMEOUT_S) as timeout:
                 await self._wait_until_ready(name)
             if timeout.cancelled_caught:
@@ -134,11 +134,11 @@ class Servers:
 
     def live(self) -> list[str]:
         """Return the servers that run, paused ones included."""
-        return [name for name, state in self._servers.items() if state.is_running]
+        return [name for name, state in self._states.items() if state.is_running]
 
     def kill(self, name: str) -> None:
         """Kill a server with all its child processes."""
-        state = self._servers[name]
+        state = self._states[name]
         state.should_run = False
         if state.is_running:
             state.was_killed = True
@@ -147,7 +147,7 @@ class Servers:
 
     def restart(self, name: str) -> None:
         """Start a killed server on its old data, as soon as its process has exited."""
-        state = self._servers[name]
+        state = self._states[name]
         state.should_run = True
         self._start_if_due(name)
 
@@ -159,19 +159,19 @@ class Servers:
 
     def fill(self, name: str) -> None:
         """Fill a server's disk. An exit while it is full is attributed to the fault."""
-        state = self._servers[name]
+        state = self._states[name]
         state.is_full = True
         small_disk.fill(state.folder)
 
     def free(self, name: str) -> None:
         """Undo `fill`."""
-        state = self._servers[name]
+        state = self._states[name]
         state.is_full = False
         small_disk.free(state.folder)
 
     def saw_exit(self, name: str, incarnation: int, status: int) -> None:
         """Record the exit of a server's process, and schedule a restart if it should run."""
-        state = self._servers[name]
+        state = self._states[name]
         state.is_running = False
         uptime_ns = self._runtime.now_ns() - state.started_ns
         found_data_locked = incarnation > 0 and uptime_ns < MAX_FAILED_START_NS
@@ -189,12 +189,12 @@ class Servers:
             self._runtime.call_at(self._runtime.now_ns() + RETRY_NS, partial(self._start_if_due, name))
 
     def _start_if_due(self, name: str) -> None:
-        state = self._servers[name]
+        state = self._states[name]
         if state.should_run and not state.is_running:
             self._start(name)
 
     def _start(self, name: str) -> None:
-        state = self._servers[name]
+        state = self._states[name]
         state.incarnation += 1
         state.is_running = True
         state.started_ns = self._runtime.now_ns()
@@ -207,14 +207,14 @@ class Servers:
         self._runtime.start(Launch(name, state.incarnation, tuple(command), settings, has_detached_children=True))
 
     async def _wait_until_ready(self, name: str) -> None:
-        state = self._servers[name]
+        state = self._states[name]
         while not await trio.to_thread.run_sync(state.server.is_serving):
             if not state.is_running:
                 raise RunError(f"{name} exited before it was ready. See {state.folder.parent / 'stderr.log'}")
             await trio.sleep(POLL_S)
 
 
-def _create_data(state: ServerState, template: Path | None) -> None:
+def _create_data(state: BackendState, template: Path | None) -> None:
     """Create a server's data directory. Copying an unused `template` is faster than initializing it. Blocks."""
     if template is not None:
         copy_with_owners(template, state.folder)
