@@ -16,7 +16,7 @@ This is the hot path: bodies stay encoded, and the clock is normally read once p
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Literal, Protocol
 
@@ -122,6 +122,8 @@ class Router:
         self.network = network
         self.message_count = 0
         """Messages sent so far, which is also the id of the latest."""
+        self.on_peer_message: Callable[[str], None] = lambda _sender: None
+        """Called with each node that sends a message to a node or to a Maelstrom service."""
         self._runtime = runtime
         self._members = members
         self._journal = journal
@@ -190,6 +192,7 @@ class Router:
     def _route_by_destination(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Pass a node's message to the network, or to `Members` if it answers init."""
         if envelope.dest in self._nodes or envelope.dest in self._maelstrom_services:
+            self.on_peer_message(node)
             self._send(node, envelope, header, line)
         elif envelope.dest == INIT_CLIENT:
             self._members.saw_init_reply(node, header.type, header.in_reply_to)

@@ -5,11 +5,9 @@ If that is 2 s, the nodes get at least 3 rounds of 2 s to settle.
 """
 
 from pathlib import Path
-from typing import Any, cast
 
 from chaosctl.runner.cluster.launch import NodeProgram
-from chaosctl.runner.cluster.router import Envelope, Header, Router
-from chaosctl.runner.subjects.deployment import Deployment
+from chaosctl.runner.subjects.deployment import Deployment, Parts
 from chaosctl.runner.subjects.subject import Subject
 from chaosctl.support.units import NS_PER_S
 
@@ -20,36 +18,29 @@ MAX_SETTLE_NS = 10 * NS_PER_S
 """Maelstrom's settle time. Nodes that gossip more slowly need `settle` in the experiment file."""
 
 
-class GossipRouter(Router):
-    """Also measures the longest gap between two messages from a node to its peers."""
-
-    def __init__(self, *parts: Any) -> None:
-        super().__init__(*parts)
-        self.longest_silence_ns = 0
-        self._last_sent_ns: dict[str, int] = {}
-
-    def _send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
-        if sender in self._nodes and not self._is_client(envelope.dest):
-            now_ns = self._runtime.now_ns()
-            self.longest_silence_ns = max(self.longest_silence_ns, now_ns - self._last_sent_ns.get(sender, now_ns))
-            self._last_sent_ns[sender] = now_ns
-        super()._send(sender, envelope, header, line)
-
-
 class ProgramDeployment(Deployment):
     """Settles for as long as the nodes' gossip needs."""
+
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        self._longest_silence_ns = 0
+        self._last_sent_ns: dict[str, int] = {}
+        parts.router.on_peer_message = self._saw_peer_message
+
+    def _saw_peer_message(self, sender: str) -> None:
+        now_ns = self.parts.journal.runtime.now_ns()  # Run time would jump at time 0.
+        self._longest_silence_ns = max(self._longest_silence_ns, now_ns - self._last_sent_ns.get(sender, now_ns))
+        self._last_sent_ns[sender] = now_ns
 
     def _settle_ns(self) -> int:
         if not self.parts.workload.settle:  # Its nodes do not work in the background.
             return self.parts.settle_ns
-        silence_ns = cast("GossipRouter", self.parts.router).longest_silence_ns
-        return max(self.parts.settle_ns, min(GOSSIP_ROUNDS * silence_ns, MAX_SETTLE_NS))
+        return max(self.parts.settle_ns, min(GOSSIP_ROUNDS * self._longest_silence_ns, MAX_SETTLE_NS))
 
 
 class ProgramSubject(Subject):
     """The subject of a file with `system.command`."""
 
-    router_class = GossipRouter
     deployment_class = ProgramDeployment
 
     def why_not_simulated(self, file: Path) -> str:
