@@ -138,7 +138,6 @@ def _launch_config(plan: Plan, backends: Backends, runtime: Runtime, site: Site 
         restarts_after_exit=system.on_exit == "restart",
         greeting=plan.workload.greeting,
         start_timeout_ns=to_ns(system.start_timeout),
-        server_nodes=tuple(system.servers()),
     )
 
 

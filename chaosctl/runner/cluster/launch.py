@@ -51,5 +51,3 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     """Maps a node to a second request, such as `topology`, that it must answer before it is up."""
     start_timeout_ns: int
     """Extra time for a service to become ready."""
-    server_nodes: tuple[str, ...]
-    """The databases and brokers of an application."""

@@ -131,6 +131,8 @@ class Members:
         self.by_name = {name: Member(name) for name in names}
         self.on_start: Callable[[str], None] = lambda _name: None
         """Called as soon as a new incarnation can receive messages."""
+        self.may_restart: Callable[[], bool] = lambda: True
+        """While this returns False, a node that has exited on its own stays down."""
         self.start_failures: dict[str, str] = {}
         """Why each node that failed to start did so."""
         self.has_lost_node = False
@@ -186,7 +188,7 @@ class Members:
         return unsteady
 
     def saw_event(self, event: EventRow) -> None:
-        """Track changes of leadership, and the exit of a service after SIGTERM."""
+        """Track changes of leadership, and let a node exit that has finished its work after `terminate`."""
         if event.event == self._config.leader_event:
             if event.incarnation == self.by_name[event.node].incarnation:
                 term = event.fields.get("term", event.fields.get("epoch", 0))  # Some protocols have neither.
@@ -312,9 +314,9 @@ class Members:
             self._kill_process(member)
 
     def terminate(self, name: str, grace_s: float) -> None:
-        """Have a node's adapter send SIGTERM to its service, which stays up until it ends or `grace_s` is over."""
+        """Ask a node to finish its work. It stays up until it reports that, or is killed when `grace_s` is over."""
         member = self.by_name[name]
-        if member.state != "up":  # The adapter reads no line before its service is ready.
+        if member.state != "up":  # It may read no line before it is ready.
             self.kill(name)
             return
         self.resume(name)
@@ -466,19 +468,14 @@ class Members:
     def _schedule_restart(self, member: Member) -> None:
         member.pending_restart = PendingRestart()
         at_ns = max(self._runtime.now_ns(), member.started_ns + MIN_RESTART_INTERVAL_NS)
-        self._runtime.call_at(at_ns, partial(self._restart_once_servers_are_up, member))
+        self._runtime.call_at(at_ns, partial(self._restart_when_allowed, member))
 
-    def _restart_once_servers_are_up(self, member: Member) -> None:
-        """Restart a program once no database or broker is starting.
-
-        Many programs exit at once if their server is not there. Restarting them again and again would take the CPU from
-        the server that they are waiting for.
-        """
-        if any(self.by_name[server].state == "starting" for server in self._config.server_nodes):
-            at_ns = self._runtime.now_ns() + MIN_RESTART_INTERVAL_NS
-            self._runtime.call_at(at_ns, partial(self._restart_once_servers_are_up, member))
-        else:
+    def _restart_when_allowed(self, member: Member) -> None:
+        if self.may_restart():
             self._restart_if_pending(member)
+        else:
+            at_ns = self._runtime.now_ns() + MIN_RESTART_INTERVAL_NS
+            self._runtime.call_at(at_ns, partial(self._restart_when_allowed, member))
 
     def _restart_if_pending(self, member: Member) -> None:
         """Do the pending restart, unless a crash has cancelled it."""

@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import cycle
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -68,10 +68,17 @@ class ServiceDeployment(Deployment):
         super().__init__(parts)
         self._carrier = carrier
         self._why_no_power_cut = why_no_power_cut
-        self._router = cast("AdapterRouter", parts.router)
+        assert isinstance(parts.router, AdapterRouter), "the subject has chosen it"
+        self._router = parts.router
+        self._servers = [parts.members.by_name[node] for node in parts.experiment.system.servers()]
+        parts.members.may_restart = self._is_no_server_starting
         if parts.experiment.is_application:
             self._router.label_with(Traffic(parts.experiment.system, parts.journal, self._router.new_message_id))
         self._preflight = Preflight(parts.experiment.system, parts.workload, parts.clients, parts.clock)
+
+    def _is_no_server_starting(self) -> bool:
+        """Many programs exit at once without their server. Restarting them again and again would take its CPU."""
+        return all(server.state != "starting" for server in self._servers)
 
     async def carry_traffic(self, runtime: "Processes") -> None:
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
@@ -169,7 +176,8 @@ class OwnRequestsDeployment(ServiceDeployment):
             settle_ns=parts.settle_ns,
             timeout_ns=parts.recovery_timeout_ns,
         )
-        self._workload = cast("ApplicationWorkload", parts.workload)
+        assert isinstance(parts.workload, ApplicationWorkload), "`has_own_requests` means this workload"
+        self._workload = parts.workload
         self._relay = Relay(self._workload, parts.clients, parts.members)
         parts.clients.on_outcome.append(self._application.saw_outcome)
         self.recovery.after_each_fault.append(self._application.wait_for_new_effects)
