@@ -120,14 +120,15 @@ class Plan:
 
 
 def make_plan(experiment: Experiment, seed: int) -> Plan:
-    """Return the plan for a validated experiment.
+    """Return the plan for a validated experiment whose programs need not be located. Raises as `plan_for` does."""
+    return plan_for(subject_of(experiment), seed)
 
-    Raises BadInput if the workload rejects a scripted value, which the loader cannot check.
-    """
-    subject = subject_of(experiment)
+
+def plan_for(subject: Subject, seed: int) -> Plan:
+    """Return a plan. Raises BadInput if the workload rejects a scripted value, which the loader cannot check."""
     workload = subject.make_workload(load_workload(subject.workload_kind))
-    _check_script(experiment, workload)
-    return Plan(experiment, seed, subject, workload)
+    _check_script(subject.experiment, workload)
+    return Plan(subject.experiment, seed, subject, workload)
 
 
 def _check_script(experiment: Experiment, workload: Workload) -> None:

@@ -8,7 +8,7 @@ from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.plan import Plan, plan_for
 from chaosctl.runner.subjects import subject_of
 from chaosctl.support.errors import BadInput, resolve_all
 
@@ -42,13 +42,13 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
     _require_allowed_runtime(experiment, path, simulate=simulate)
     if simulate and (why_not := subject.why_not_simulated(path)):
         raise BadInput(f"{path}: {why_not}")
-    experiment = subject.with_programs_located(path)
+    subject.locate_programs(path)
 
     if seed is None:
         seed = experiment.seed
     if seed is None:
         seed = secrets.randbits(RANDOM_SEED_BITS)
-    return make_plan(experiment, seed)
+    return plan_for(subject, seed)
 
 
 def _require_allowed_runtime(experiment: Experiment, path: Path, *, simulate: bool) -> None:

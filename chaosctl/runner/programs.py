@@ -12,7 +12,7 @@ from itertools import chain
 from pathlib import Path
 
 from chaosctl.experiment.credentials import tables_with_secrets
-from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, SystemTable
+from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable
 from chaosctl.experiment.service import packet_settings, transport_of
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.dump import as_written
@@ -28,14 +28,18 @@ INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", "
 
 
 def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
-    """Return the experiment, which was read from `toml_file`, with absolute paths for its programs.
+    """Return the experiment of `toml_file` with absolute paths in its services, faults and scenario.
 
     Raises BadInput if a program, an environment variable or a required Linux feature is missing.
     """
     require_linux()
     _require_environment_variables(experiment, toml_file)
 
-    system = _resolve_system(experiment.system, toml_file)
+    services = {
+        name: _resolve_service(service, toml_file, path_text(experiment.system.path_of(name)))
+        for name, service in experiment.system.services.items()
+    }
+    system = experiment.system.model_copy(update={"services": services})
     _require_installed_servers(experiment, toml_file)
     _check_namespaces(experiment, toml_file)
 
@@ -45,6 +49,14 @@ def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
         command, folder = _resolve_in_folder(workload.scenario, workload.folder, toml_file, "workload", "scenario")
         workload = workload.model_copy(update={"scenario": command, "folder": folder})
     return experiment.model_copy(update={"system": system, "faults": faults, "workload": workload})
+
+
+def resolve_command(command: Sequence[str], toml_file: Path, key: str) -> list[str]:
+    """Return a command with absolute paths for its files. Raises BadInput, which names `key`, if it cannot start."""
+    absolute_command = _with_absolute_paths(command, (toml_file.parent, Path()))
+    if problem := _why_it_cannot_start(absolute_command, toml_file.parent):
+        raise BadInput(f"{toml_file}: {key}: {problem}")
+    return absolute_command
 
 
 # What this machine must have.
@@ -107,17 +119,6 @@ def _location_of(variable: str, toml_file: Path) -> str:
 # Making paths absolute.
 
 
-def _resolve_system(system: SystemTable, toml_file: Path) -> SystemTable:
-    changes: dict[str, object] = {}
-    if system.command:
-        changes["command"] = _resolve_command(system.command, toml_file, "system.command")
-    changes["services"] = {
-        name: _resolve_service(service, toml_file, path_text(system.path_of(name)))
-        for name, service in system.services.items()
-    }
-    return system.model_copy(update=changes)
-
-
 def _resolve_service(service: ServiceTable, toml_file: Path, key: str) -> ServiceTable:
     changes: dict[str, object] = {}
     if service.ca_file:
@@ -171,16 +172,9 @@ def _resolve_fault(fault: FaultTable, toml_file: Path, key: str) -> FaultTable:
 
 
 def _resolve_installed_command(command: Sequence[str], toml_file: Path, key: str) -> list[str]:
-    absolute_command = _resolve_command(command, toml_file, key)
+    absolute_command = resolve_command(command, toml_file, key)
     if shutil.which(absolute_command[0]) is None:
         raise BadInput(f"{toml_file}: {key}: no such program: {absolute_command[0]}. Install it, or correct the file.")
-    return absolute_command
-
-
-def _resolve_command(command: Sequence[str], toml_file: Path, key: str) -> list[str]:
-    absolute_command = _with_absolute_paths(command, (toml_file.parent, Path()))
-    if problem := _why_it_cannot_start(absolute_command, toml_file.parent):
-        raise BadInput(f"{toml_file}: {key}: {problem}")
     return absolute_command
 
 

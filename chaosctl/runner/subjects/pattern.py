@@ -105,9 +105,8 @@ class PatternSubject(Subject):
         targets = {name for fault in disk_faults for name in target_names(fault.target)}
         return frozenset(server_of(node) for node in self.databases) & targets
 
-    def with_programs_located(self, file: Path) -> Experiment:
-        """Return the experiment as it is: a pattern names no programs."""
-        return self.experiment
+    def locate_programs(self, file: Path) -> None:
+        """Do nothing: a pattern names no programs."""
 
     def node_timeouts(self) -> list[TimeLimit]:
         if self.backend_kinds:

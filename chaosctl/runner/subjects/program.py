@@ -7,6 +7,7 @@ If that is 2 s, the nodes get at least 3 rounds of 2 s to settle.
 from pathlib import Path
 
 from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.programs import resolve_command
 from chaosctl.runner.subjects.deployment import Deployment, Parts
 from chaosctl.runner.subjects.subject import Subject
 from chaosctl.support.units import NS_PER_S
@@ -42,6 +43,12 @@ class ProgramSubject(Subject):
     """The subject of a file with `system.command`."""
 
     deployment_class = ProgramDeployment
+
+    def locate_programs(self, file: Path) -> None:
+        super().locate_programs(file)
+        command = resolve_command(self.experiment.system.command or (), file, "system.command")
+        system = self.experiment.system.model_copy(update={"command": command})
+        self.experiment = self.experiment.model_copy(update={"system": system})
 
     def why_not_simulated(self, file: Path) -> str:
         return "system.command: your own node cannot be simulated. Use `chaosctl run` without --simulate."

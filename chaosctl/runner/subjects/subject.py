@@ -101,12 +101,9 @@ class Subject:
 
     # What it needs from the machine.
 
-    def with_programs_located(self, file: Path) -> Experiment:
-        """Return the experiment with absolute paths for the programs that `file` names.
-
-        Raises BadInput if this machine lacks one of them.
-        """
-        return resolve_programs(self.experiment, file)
+    def locate_programs(self, file: Path) -> None:
+        """Give `experiment` absolute paths for the programs that `file` names. Raises BadInput if one is missing."""
+        self.experiment = resolve_programs(self.experiment, file)
 
     def node_timeouts(self) -> list[TimeLimit]:
         """Return the timeouts of the nodes. If the file does not show them, assume a typical one."""
