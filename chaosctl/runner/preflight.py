@@ -12,7 +12,7 @@ once, and a value that was written must be read back. For a key-value store, the
 These operations are part of the history, at time 0, because later reads may see what they wrote.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from random import Random
 from typing import Any, TypeGuard, cast
 
@@ -45,7 +45,7 @@ MAX_READS = 20
 """Attempts to read a written value: replicas may need a moment."""
 
 READ_RETRY_S = 0.2
-"""Pause between those attempts, and between those of a declared operation."""
+"""Pause between those attempts."""
 
 WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
 """Operations that store a value, with the field of the request that holds it."""
@@ -56,7 +56,6 @@ class Preflight:
 
     def __init__(self, system: SystemTable, workload: Workload, clients: Clients, clock: RunClock) -> None:
         name = system.client_facing_services()[0]  # All of them have the operations of the same workload.
-        self._system = system
         self._service = system.services[name]
         self._table_path = ".".join(system.path_of(name))
         self._workload = workload
@@ -68,8 +67,8 @@ class Preflight:
         self._last_outcome: Operation | None = None
         clients.on_outcome.append(self._saw_outcome)
 
-    async def try_workload(self, random: Random) -> None:
-        """Try all operations of a workload whose meaning chaosctl knows, and compare their results."""
+    async def run(self, random: Random) -> None:
+        """Try all operations of the workload, and compare their results."""
         self._deadline = trio.current_time() + self._service.start_timeout
         untried = set(self._http_requests or self._workload.operations)
         if self._service.endpoints:  # chaosctl did not start this service, so it may have old data.
@@ -77,22 +76,6 @@ class Preflight:
         if "write" in untried:
             untried -= await self._try_register(random)
         await self._try_remaining(untried, random)
-
-    async def try_declared_operations(self, timeout_ns: int) -> None:
-        """Repeat each operation of each service until it succeeds. What it means shows only in its effects."""
-        for name, service in self._system.services.items():
-            for operation in service.operations:
-                deadline_ns = self._clock.now_ns() + timeout_ns
-                while error := await self._error_of_declared(operation):
-                    if error[0] == error_name(ErrorCode.NOT_SUPPORTED) or self._clock.now_ns() >= deadline_ns:
-                        why = "no answer within workload.timeout" if error[0] == "net-timeout" else error[-1]
-                        raise RunError(f"{'.'.join(self._system.path_of(name))}.operations.{operation}: {why}")
-                    await trio.sleep(READ_RETRY_S)
-
-    async def _error_of_declared(self, operation: str) -> Sequence[Any] | None:
-        """Send an operation of the file. Return None if it succeeds, or else the error: its name, then any text."""
-        row = await self._complete(replace(self._workload.scripted(operation, None), extra={"preflight": {}}))
-        return row.error if row else ["net-timeout"]
 
     # What is tried.
 
@@ -238,19 +221,15 @@ class Preflight:
             self._written_values.append(self._workload.request(invocation)[field])
         if self._http_requests:
             invocation = self._with_expectation(invocation, must_find_value_of)
-        row = await self._complete(invocation)
+        self._last_outcome = None
+        self._clients.send_scripted(invocation)
+        await self._clock.wait_while(lambda: not self._clients.is_idle)
+        row = self._last_outcome
         if row is not None and row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED):
             # For an HTTP service, the text already names the key to correct in the file. For a driver, we add the key.
             error = row.error[1]
             raise RunError(f"{self._table_path}.kind: {as_sentence(error)}" if self._service.kind else error)
         return row
-
-    async def _complete(self, invocation: Invocation) -> Operation | None:
-        """Send an operation as it is, and return its outcome."""
-        self._last_outcome = None
-        self._clients.send_scripted(invocation)
-        await self._clock.wait_while(lambda: not self._clients.is_idle)
-        return self._last_outcome
 
     def _saw_outcome(self, _invocation: Invocation, _node: str, _sent_ns: int, row: Operation) -> None:
         self._last_outcome = row

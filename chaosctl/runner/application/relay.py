@@ -53,7 +53,7 @@ class Relay:
         `refusals` are the statuses with which a healthy application says "no" to a scenario. Default: nearly all 4xx.
         """
         if request.http is None:
-            row = await self._complete(Invocation(request.name, request.key, node=node, probe=is_probe))
+            row = await self.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
             return Answer("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
 
         file = self._members.data_directory(node).with_name(f"request-{next(self._file_numbers)}").absolute()
@@ -62,7 +62,7 @@ class Relay:
         try:
             extra = {"file": str(file), "response_file": str(response_file), "refusals": refusals}
             invocation = self._workload.of_scenario(request.name, request.key, node, extra)
-            row = await self._complete(msgspec.structs.replace(invocation, probe=is_probe))
+            row = await self.complete(msgspec.structs.replace(invocation, probe=is_probe))
             # The adapter may have got a response that a fault has then kept from the client.
             has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))
             if not has_response:
@@ -73,7 +73,8 @@ class Relay:
             file.unlink()
             response_file.unlink(missing_ok=True)
 
-    async def _complete(self, invocation: Invocation) -> Operation:
+    async def complete(self, invocation: Invocation) -> Operation:
+        """Send an operation once, and return its outcome."""
         self._waiting[id(invocation)], outcome = trio.open_memory_channel[Operation](1)
         try:
             self._clients.send_scripted(invocation)

@@ -18,12 +18,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import trio
+from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import RateChosen
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.experiment.service import transport_of
 from chaosctl.faults.schedule import Schedule
+from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.changes import ChangeWatcher
@@ -31,7 +33,6 @@ from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.runner.application.relay import Relay
-from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.launch import NodeProgram
@@ -51,10 +52,13 @@ from chaosctl.services.linux.small_disk import enter_mount_namespace
 from chaosctl.services.linux.tcp_proxy import TcpProxy
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import MissingRequirement, RunError
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import NS_PER_MS, to_ns
 
 if TYPE_CHECKING:
     from chaosctl.runner.runtimes.processes import Processes
+
+RETRY_NS = 200 * NS_PER_MS
+"""The pause after a declared operation has failed in the preflight."""
 
 
 class ServiceDeployment(Deployment):
@@ -74,7 +78,6 @@ class ServiceDeployment(Deployment):
         parts.members.may_restart = self._is_no_server_starting
         if parts.experiment.is_application:
             self._router.label_with(Traffic(parts.experiment.system, parts.journal, self._router.new_message_id))
-        self._preflight = Preflight(parts.experiment.system, parts.workload, parts.clients, parts.clock)
 
     def _is_no_server_starting(self) -> bool:
         """Many programs exit at once without their server. Restarting them again and again would take its CPU."""
@@ -112,8 +115,9 @@ class ServiceDeployment(Deployment):
 
     async def preflight(self) -> None:
         """Try each operation of the workload, and compare its result."""
-        random = random_stream(self.parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
-        await self._preflight.try_workload(random)
+        parts = self.parts
+        random = random_stream(parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
+        await Preflight(parts.experiment.system, parts.workload, parts.clients, parts.clock).run(random)
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
         """Return `Steps` for a stepwise file."""
@@ -192,7 +196,11 @@ class OwnRequestsDeployment(ServiceDeployment):
     async def preflight(self) -> None:
         """Send each declared operation until it succeeds, and wait for its effects. Older data does not count."""
         await self._queries.ignore_existing_ids()
-        await self._preflight.try_declared_operations(self.parts.recovery_timeout_ns)
+        system = self.parts.experiment.system
+        for name, service in system.services.items():
+            for operation in service.operations:
+                if (why := await self._why_it_keeps_failing(operation)) is not None:
+                    raise RunError(f"{'.'.join(system.path_of(name))}.operations.{operation}: {why}")
         try:
             await self._application.wait_for_first_effects()
         except RunError:
@@ -201,6 +209,18 @@ class OwnRequestsDeployment(ServiceDeployment):
         self._check_redis_databases()
         if not self.parts.experiment.has_trials:  # Trials have a warm-up of their own.
             await self._prepare_load()
+
+    async def _why_it_keeps_failing(self, operation: str) -> str | None:
+        """Repeat an operation until it succeeds. Return its last error if the time is up, or if the file is wrong."""
+        clock = self.parts.clock
+        deadline_ns = clock.now_ns() + self.parts.recovery_timeout_ns
+        while True:
+            row = await self._relay.complete(replace(self._workload.scripted(operation, None), extra={"preflight": {}}))
+            if not row.error:
+                return None
+            if row.error[0] == error_name(ErrorCode.NOT_SUPPORTED) or clock.now_ns() >= deadline_ns:
+                return "no answer within workload.timeout" if row.error[0] == "net-timeout" else str(row.error[-1])
+            await clock.sleep(RETRY_NS)
 
     async def _prepare_load(self) -> None:
         """Add the scenario to the workload, and choose the rate if the file has none."""
@@ -214,9 +234,7 @@ class OwnRequestsDeployment(ServiceDeployment):
             self.parts.journal.event(RateChosen, rate=rate)
 
     async def _try_operation(self, name: str) -> bool:
-        invocation = self._workload.scripted(name, None)
-        assert invocation.node, "the replicas take turns"
-        return not (await self._relay.send(Request(name, invocation.value), invocation.node)).is_error
+        return (await self._relay.complete(self._workload.scripted(name, None))).is_answer
 
     async def _add_scenario(self) -> Attempt:
         """Warm up the scenario, and return how to run one more copy. Raises RunError if it is not usable."""
