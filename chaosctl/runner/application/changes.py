@@ -101,6 +101,7 @@ class ChangeWatcher:
         self._effects_before: dict[str, int] = {}
         self._effects: dict[str, int] = {}
         self._usual_backlog: dict[str, int] = {}
+        self._has_learned_backlog = False
         self._growing_queues: set[str] = set()
 
     def saw_message(self, message: LabelledMessage) -> None:
@@ -181,9 +182,10 @@ class ChangeWatcher:
     async def learn_backlog(self) -> None:
         """Take the present sizes as usual. A queue that has grown since the last call holds results, and not work."""
         sizes = await self._queue_sizes()
-        if self._usual_backlog and not self._expect.pending:
+        if self._has_learned_backlog and not self._expect.pending:
             self._growing_queues |= {name for name, size in sizes.items() if size > self._usual_backlog.get(name, 0)}
-        self._usual_backlog = sizes | {"": 0}
+        self._usual_backlog = sizes
+        self._has_learned_backlog = True
 
     async def forget_backlog(self, logs: Collection[str] = ()) -> None:
         """Stop waiting for what is pending now. `logs` have kept their new items, although all work was done."""
@@ -197,9 +199,10 @@ class ChangeWatcher:
             usual_size = self._usual_backlog[name] = min(size, self._usual_backlog.get(name, 0))
             if size > usual_size:
                 backlog[name] = size - usual_size
-        for (kind, table, _), count in () if self._expect.pending else changes.items():
-            if kind == "rows" and isinstance(count, int | float) and count > 0 and table not in usual_tables:
-                backlog[table] = count
+        if not self._expect.pending:
+            for (kind, table, _), count in changes.items():
+                if kind == "rows" and float(count) > 0 and table not in usual_tables:
+                    backlog[table] = float(count)
         return {name: size for name, size in backlog.items() if name not in self._growing_queues}
 
     async def _queue_sizes(self) -> dict[str, int]:

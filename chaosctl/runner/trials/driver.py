@@ -117,7 +117,7 @@ class Trials:
         return trial
 
     async def _try(self, target: Target, fault: FaultTable, trial: TrialRecord) -> TrialRecord:
-        way: Way = getattr(fault, "race", None) or "once"
+        way = _way_of(fault)
         known_ids = await self.sampler.known_ids()
         try:
             await self._require_samples(target, way)
@@ -130,11 +130,8 @@ class Trials:
             await self._recover(target)
             return trial
 
-        if (
-            self._needs_probe(outcome, fault, setting.requests[0])
-            and not trial.missed
-            and (stuck := await self._recover(target, fault))
-        ):
+        must_probe = not trial.missed and self._needs_probe(outcome, fault, setting.requests[0])
+        if must_probe and (stuck := await self._recover(target, fault)):
             trial.symptom = stuck
         elif trial.symptom and trial.symptom.kind != "stuck":
             trial.symptom = await self._recheck(outcome, trial.symptom, fault)
@@ -173,15 +170,14 @@ class Trials:
         known_ids = await self.sampler.known_ids()
         complete_ids = {trace.id for trace in self.application.traces if trace.outcome is not None}
         await self.watcher.begin()
-        way: Way = getattr(fault, "race", None) or "once"
+        way = _way_of(fault)
         outcome = Outcome(self.sampler, target, way, self.clock.now_ns(), complete_ids, known_ids, self.is_patient)
         planned = self.schedule.add(fault)
         trial.key = setting.requests[0].key
         if way == "once":
             trial.remark = await self._send_and_retry(outcome, setting.requests[0], planned)
         else:
-            second_messages = await self._race(outcome, setting.requests, planned)
-            trial.second_messages = [message.id for message in second_messages][:MAX_RECORDED_MESSAGES]
+            trial.second_messages = _recorded_ids(await self._race(outcome, setting.requests, planned))
         trial.answers = [answer.status for answer in outcome.answers]
         if not planned.occurrence_count:
             trial.missed = planned.why_not_started
@@ -190,9 +186,7 @@ class Trials:
         else:
             trial.symptom = await self._wait_for_work(outcome)
             trial.was_late = outcome.was_late and not trial.symptom
-        trial.messages = [message.id for message in self.client.activity_since(outcome.since_ns)][
-            :MAX_RECORDED_MESSAGES
-        ]
+        trial.messages = _recorded_ids(self.client.activity_since(outcome.since_ns))
         if self.watcher.has_repeated_call():
             trial.remark = "a stub got the same call again, with the same idempotency key"
         elif way != "once" and any(answer.is_error for answer in outcome.answers):
@@ -327,7 +321,8 @@ class Trials:
                     await self.sampler.take(racer, way)
         if fault.kind == "crash" and any(difference.is_surplus for difference in outcome.differences()[1]):
             outcome.excuse(await self._changes_of_restart(fault))
-        return (fresh := outcome.symptom()) and replace(fresh, doubt=symptom.doubt)
+        fresh = outcome.symptom()
+        return replace(fresh, doubt=symptom.doubt) if fresh else None
 
     async def _changes_of_restart(self, crash: FaultTable) -> Changes:
         """Return what the same crash changes without a request. Many programs write something when they start."""
@@ -387,10 +382,9 @@ class Trials:
         """Wait until the application works again. If it does not, restart it, and return that as a symptom."""
         # A crash of a server concerns every program, also those that only later steps need.
         last_targets = {each.scenario: each for each in self.sampler.targets()}
-        probes = list(
-            (last_targets if self._crashes_server(fault) else last_targets | {target.scenario: target}).values()
-        )
-
+        if not self._crashes_server(fault):
+            last_targets[target.scenario] = target
+        probes = list(last_targets.values())
         has_said = False
 
         async def probe(timeout_ns: int) -> list[UnservedOperation]:
@@ -402,10 +396,9 @@ class Trials:
             return unserved
 
         recovery = self.recovery
-        recovery.has_timed_out &= not self.is_patient
-        is_hasty = (
-            recovery.has_timed_out
-        )  # One bug often causes dozens of outages, and only the first gets all the time.
+        # One bug often causes dozens of outages. In a search, only the first gets all the time.
+        is_hasty = recovery.has_timed_out and not self.is_patient
+        recovery.has_timed_out = is_hasty
         timeout_ns = 2 * self.client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
         unserved = await recovery.wait_or_restart(probe, timeout_ns)
         if not unserved:
@@ -413,15 +406,13 @@ class Trials:
         self.is_broken = bool(await self._probe(probes, recovery.work_timeout_ns))
         await self._let_backlog_drain()
         failure = unserved[0]
+        is_proven = failure.is_required and not is_hasty
+        ending = "did not recover" if self.is_broken else "was stuck until restarted"
         return Symptom(
             kind="stuck",
-            title="The application did not recover."
-            if self.is_broken
-            else "The application was stuck until restarted.",
+            title=f"The application {ending}.",
             details=[f"{failure.node} did not serve {failure.kind}: {failure.error}."],
-            doubt=""
-            if failure.is_required and not is_hasty
-            else f"It may have sold out, or its work may be late. {LATE_ADVICE}",
+            doubt="" if is_proven else f"It may have sold out, or its work may be late. {LATE_ADVICE}",
         )
 
     async def _probe(self, targets: list[Target], timeout_ns: int) -> list[UnservedOperation]:
@@ -473,3 +464,11 @@ class Trials:
 
 Search = Callable[[Trials], Awaitable[None]]
 """Chooses and runs trials after the warm-up."""
+
+
+def _way_of(fault: FaultTable) -> Way:
+    return getattr(fault, "race", None) or "once"
+
+
+def _recorded_ids(messages: list[LabelledMessage]) -> list[int]:
+    return [message.id for message in messages[:MAX_RECORDED_MESSAGES]]

@@ -182,9 +182,8 @@ class Outcome:
             stalled_ns = lost_to_delays_ns(
                 sampler.application.machine_stalls(), changed_ns, now_ns, MIN_DELAY_SHARE * patience_ns
             )
-            is_over = now_ns - changed_ns >= patience_ns + min(
-                stalled_ns, timeout_ns if self.is_patient else patience_ns
-            )
+            max_overtime_ns = timeout_ns if self.is_patient else patience_ns
+            is_over = now_ns - changed_ns >= patience_ns + min(stalled_ns, max_overtime_ns)
             if not self.doubt and (is_over or (symptom is None and not backlog)):
                 break
             if now_ns - start_ns >= max(timeout_ns, 0 if self.doubt else 2 * patience_ns):
