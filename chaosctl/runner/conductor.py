@@ -2,12 +2,11 @@
 
 `run.conduct` calls the phases in this order:
 
-    start                 start the backends and nodes; the moment at which they are ready is *time 0*
+    start                 start the backends and nodes, run the preflight, and set time 0
     run_load_and_faults   clients send the workload while faults begin and end
-    run_grace_period      the *grace period*: the workload goes on without faults, so that the system can recover
+    run_grace_period      the workload goes on without faults
     wait_for_reads        if reads still fail, wait until they succeed
-    send_final_reads      the system *settles*: it gets no requests, so that its replicas can catch up.
-                          Then clients send the *final reads*, which show what data the system has kept.
+    send_final_reads      let the system settle, then send the final reads
     wait_for_writes       wait until all other operations succeed again
 
 What differs between subjects is in their `Deployment`, and when each fault comes is up to the `Driver`.

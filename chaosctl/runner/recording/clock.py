@@ -1,4 +1,4 @@
-"""Timers and waits in run time, which counts nanoseconds from the moment at which the nodes were ready."""
+"""Timers and waits in run time, which counts nanoseconds from time 0."""
 
 from collections.abc import Callable
 

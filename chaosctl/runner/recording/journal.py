@@ -1,7 +1,6 @@
 """The runner's way to write to the recording: it adds the run time to each row, and passes the row to the recorder.
 
-Run time counts from *time 0*, the moment at which every node has answered init or timed out. That moment is not known
-in advance, so earlier rows are buffered until `begin`, and then get negative times.
+Time 0 is not known in advance, so earlier rows are buffered until `begin`, and then get negative times.
 """
 
 from collections import Counter

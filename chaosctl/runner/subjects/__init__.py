@@ -1,7 +1,6 @@
 """What an experiment can test. Start reading at `subject.py`.
 
-A new kind of subject is a module here and a line in `SUBJECTS`. No other part of the runner or the loader
-asks for the kind.
+A new kind of subject is a module here and a line in `SUBJECTS`.
 """
 
 from typing import TYPE_CHECKING, NamedTuple, cast

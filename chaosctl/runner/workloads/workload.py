@@ -8,13 +8,7 @@ Timing, timeouts and recording are left to `clients.py`. For example, in `key-va
     reply    {"type": "read_ok", "value": 7}
     outcome  Outcome("ok", [3, 7])
 
-A run uses its workload in this order:
-
-- The *load* is the operations that `next` chooses. It runs during the faults, and for a *grace period* after them.
-- Then clients send nothing for the `settle` time, so that replicas can catch up.
-- The *final reads* (`final`) show the checks what the system has kept.
-
-An operation without an answer is *indeterminate*: it may have taken effect, or may still do so.
+The *load* is the operations that `next` chooses. It ends with the grace period, and `final` gives the final reads.
 """
 
 from dataclasses import dataclass
