@@ -26,7 +26,7 @@ from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.key_value import KeyValueOptions
-from chaosctl.runner.workloads.mergeable import Set
+from chaosctl.runner.workloads.maelstrom import GSet
 from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.services.adapter.http.exchange import Expectation, Shape
 from chaosctl.support.errors import RunError
@@ -253,7 +253,7 @@ class Preflight:
         match operation:
             case "txn":
                 return "a list"
-            case "read" if isinstance(self._workload, Set):
+            case "read" if isinstance(self._workload, GSet):
                 return "a list"
             case "read" | "dequeue":
                 return "a number"
