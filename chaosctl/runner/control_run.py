@@ -8,6 +8,8 @@ and the experiment runs again with this knowledge.
 from collections.abc import Callable
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.history.calls import refused_for_good
 from chaosctl.analysis.history.event_types.runner import NotRecovered
 from chaosctl.analysis.history.events import events_of
@@ -44,7 +46,13 @@ def run_with_control(
         events_of(run.recording, NotRecovered)[0].since_ns if SCENARIO in refused else max(last_success_ns.values())
     )
     duration_s = LENGTH_FACTOR * lasted_ns / NS_PER_S + LENGTH_MARGIN_S
-    if not refused <= _refused_without_faults(run, duration_s, watch):
+    try:
+        control = _run_without_faults(run, duration_s, watch)
+    except RunError:  # The damage has outlasted the first run, as it can in a service that chaosctl did not start.
+        return run
+    if control.interrupted:
+        return replace(run, interrupted=True)
+    if not refused <= {operation for _node, operation in refused_for_good(control.recording)}:
         return run
 
     if SCENARIO in refused:
@@ -56,12 +64,7 @@ def run_with_control(
     return run_on_processes(fresh_plan, results_folder, watch)
 
 
-def _refused_without_faults(run: RunResult, duration_s: float, watch: Watcher | None) -> set[str]:
-    """Return the operations that succeed at first in a control run, and are then refused for good."""
+def _run_without_faults(run: RunResult, duration_s: float, watch: Watcher | None) -> RunResult:
     assert run.folder is not None, "a run on processes has a folder"
     experiment = run.plan.experiment.model_copy(update={"faults": [], "stepwise": False, "duration": duration_s})
-    try:
-        control = run_on_processes(make_plan(experiment, run.plan.seed), run.folder / CONTROL_FOLDER, watch)
-    except RunError:  # The damage has outlasted the first run, as it can in a service that chaosctl did not start.
-        return set()
-    return {operation for _node, operation in refused_for_good(control.recording)}
+    return run_on_processes(make_plan(experiment, run.plan.seed), run.folder / CONTROL_FOLDER, watch)
