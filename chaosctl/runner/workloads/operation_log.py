@@ -126,7 +126,7 @@ def outcome_of(workload: Workload, invocation: Invocation, reply: Body) -> Outco
         return _malformed(f"a {reply_type} without {error}")
     except ValueError as error:
         return _malformed(str(error))
-    except (AttributeError, TypeError):
+    except (AttributeError, IndexError, TypeError):
         quoted = msgspec.json.encode(reply).decode()[:MAX_QUOTED_CHARS]
         return _malformed(f"a {reply_type} of another form than expected: {quoted}")
 

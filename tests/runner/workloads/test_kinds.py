@@ -20,7 +20,9 @@ from chaosctl.runner.workloads.kafka import Kafka
 from chaosctl.runner.workloads.key_value import KeyValue, KeyValueOptions
 from chaosctl.runner.workloads.maelstrom import Broadcast, BroadcastOptions, CommutativeOptions, PnCounter, neighbours
 from chaosctl.runner.workloads.mergeable import Counter, MergeableOptions, Set, SetOptions
+from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.queue import Queue, QueueOptions
+from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
 from tests.conftest import plan_of
@@ -116,6 +118,15 @@ def test_unknown_balances_are_audited_before_transfers():
     assert sorted((audit.f, audit.node) for audit in audits) == [("audit", node) for node in NODES]
     assert bank.next(0, random).f == "transfer"
     assert Bank(BankOptions(audits=0, balance=100), NODES, {}).next(0, random).f == "transfer"
+
+
+# The shop.
+
+
+@pytest.mark.parametrize("orders", [None, [7], [[7]], [["7", 2]]])
+def test_a_row_of_the_wrong_shape_is_malformed(orders):
+    outcome = outcome_of(Shop(Shop.Options(), NODES, {}), Invocation("books"), {"type": "books_ok", "orders": orders})
+    assert outcome.error[0] == "malformed"
 
 
 # Transactions.
