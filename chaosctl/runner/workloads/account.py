@@ -15,7 +15,7 @@ entry's *place* is its position there.
 
 from itertools import count
 from random import Random
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar
 
 from chaosctl.runner.workloads.workload import (
     BUSINESS_REFUSAL,
@@ -45,7 +45,6 @@ class AccountOptions(Options, frozen=True):
     """Highest amount. The lowest is 1."""
     opening: int | None = None
     """Opening balance of your own nodes."""
-    retry: Literal["no", "elsewhere"] = "no"
 
     def shares(self) -> dict[str, float]:
         return {

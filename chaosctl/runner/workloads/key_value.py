@@ -15,7 +15,7 @@ fault after another (runner/drivers.py) protects some keys. With the keys 0 to 3
 
 from itertools import count, cycle, islice
 from random import Random
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar
 
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
@@ -45,7 +45,6 @@ class KeyValueOptions(Options, frozen=True):
     """Share of compare-and-set operations."""
     in_a_row: Count = 1
     """Operations on one key before the next key follows. With a `burst` of as many operations, they conflict."""
-    retry: Literal["no", "elsewhere"] = "no"
 
     def shares(self) -> dict[str, float]:
         """Return the highest share of each operation: a cas of an unknown key becomes a write."""

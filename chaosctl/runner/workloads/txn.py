@@ -12,7 +12,7 @@ K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020), section 7.
 
 from collections import Counter
 from random import Random
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar
 
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
@@ -42,7 +42,6 @@ class TxnOptions(Options, frozen=True):
     """Maximum number of reads and writes in a transaction."""
     reads: Share = 0.5
     """Share of reads in a transaction."""
-    retry: Literal["no", "elsewhere"] = "no"
 
 
 class _Transactions(Workload):

@@ -50,7 +50,7 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ()
     """Names of options that default to the pattern's option of the same name."""
 
-    retry: str = "no"
+    retry: Literal["no", "elsewhere"] = "no"
     """"elsewhere": a refused client asks the leader or the next node, within the timeout. "no": the operation fails."""
 
     def shares(self) -> dict[str, float]:
