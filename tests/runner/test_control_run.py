@@ -5,12 +5,12 @@ from unittest.mock import Mock
 from chaosctl.runner import control_run
 from chaosctl.runner.result import RunResult
 from chaosctl.support.errors import ExitCode
-from tests.conftest import plan_of, text_of
 
 
 def test_an_interrupted_control_run_interrupts_the_experiment(monkeypatch, tmp_path):
-    plan = plan_of(text_of("paxos/no-fault"))
+    plan = Mock(**{"experiment.has_trials": False})
     failed = RunResult(tmp_path, plan, Mock(), Mock(), Mock(checks={}, exit_code=1))
+    monkeypatch.setattr(control_run, "make_plan", Mock())
     monkeypatch.setattr(control_run, "run_on_processes", Mock(side_effect=[failed, Mock(interrupted=True)]))
     monkeypatch.setattr(control_run, "refused_for_good", Mock(side_effect=[{("n1", "buy"): 1}, {}]))
 

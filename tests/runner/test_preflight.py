@@ -4,6 +4,7 @@ from random import Random
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+import trio
 
 from chaosctl.analysis.history.records import Operation
 from chaosctl.runner.preflight import Preflight
@@ -23,7 +24,7 @@ operations.add = {{ post = "/", body = "{{{argument}}}" }}
 @pytest.mark.parametrize(
     ("workload", "argument", "shape"), [("g-counter", "delta", "a number"), ("g-set", "element", "a list")]
 )
-async def test_a_read_must_return_what_its_workload_reads(workload, argument, shape):
+def test_a_read_must_return_what_its_workload_reads(workload, argument, shape):
     plan = plan_of(EXPERIMENT.format(workload=workload, argument=argument))
     expectations = {}
 
@@ -32,6 +33,6 @@ async def test_a_read_must_return_what_its_workload_reads(workload, argument, sh
         clients.on_outcome[0](invocation, "n1", 0, Operation(index=0, time=0, process=0, type="ok", f=invocation.f))
 
     clients = Mock(on_outcome=[], send_scripted=answer)
-    await Preflight(plan.experiment.system, plan.workload, clients, clock=AsyncMock()).run(Random(1))
+    trio.run(Preflight(plan.experiment.system, plan.workload, clients, clock=AsyncMock()).run, Random(1))
 
     assert expectations["read"]["shape"] == shape
