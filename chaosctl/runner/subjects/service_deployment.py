@@ -3,10 +3,10 @@
 Services talk through sockets, and not through the router, so a *carrier* must pass their traffic. The file describes
 them and may be wrong, so a preflight tries them first. The file also chooses the class and the driver:
 
-    the file has          deployment           driver
-    neither of these      ServiceDeployment    Timed
-    stepwise              ServiceDeployment    Steps
-    requests of its own   EffectsDeployment    Trials if it has trials, and otherwise as above
+    the file has          deployment              driver
+    neither of these      ServiceDeployment       Timed
+    stepwise              ServiceDeployment       Steps
+    requests of its own   OwnRequestsDeployment   Trials if it has trials, and otherwise as above
 """
 
 import os
@@ -15,23 +15,24 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import cycle
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 import trio
+from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import RateChosen
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.experiment.service import transport_of
 from chaosctl.faults.schedule import Schedule
+from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.changes import Watcher
+from chaosctl.runner.application.changes import ChangeWatcher
 from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.runner.application.relay import Relay
-from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.launch import NodeProgram
@@ -51,10 +52,13 @@ from chaosctl.services.linux.small_disk import enter_mount_namespace
 from chaosctl.services.linux.tcp_proxy import TcpProxy
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import MissingRequirement, RunError
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import NS_PER_MS, to_ns
 
 if TYPE_CHECKING:
     from chaosctl.runner.runtimes.processes import Processes
+
+RETRY_NS = 200 * NS_PER_MS
+"""The pause after a declared operation has failed in the preflight."""
 
 
 class ServiceDeployment(Deployment):
@@ -68,10 +72,16 @@ class ServiceDeployment(Deployment):
         super().__init__(parts)
         self._carrier = carrier
         self._why_no_power_cut = why_no_power_cut
-        self._router = cast("AdapterRouter", parts.router)
+        assert isinstance(parts.router, AdapterRouter), "the subject has chosen it"
+        self._router = parts.router
+        self._servers = [parts.members.by_name[node] for node in parts.experiment.system.servers()]
+        parts.members.may_restart = self._is_no_server_starting
         if parts.experiment.is_application:
             self._router.label_with(Traffic(parts.experiment.system, parts.journal, self._router.new_message_id))
-        self._preflight = Preflight(parts.experiment.system, parts.workload, parts.clients, parts.clock)
+
+    def _is_no_server_starting(self) -> bool:
+        """Many programs exit at once without their server. Restarting them again and again would take its CPU."""
+        return all(server.state != "starting" for server in self._servers)
 
     async def carry_traffic(self, runtime: "Processes") -> None:
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
@@ -105,8 +115,9 @@ class ServiceDeployment(Deployment):
 
     async def preflight(self) -> None:
         """Try each operation of the workload, and compare its result."""
-        random = random_stream(self.parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
-        await self._preflight.try_workload(random)
+        parts = self.parts
+        random = random_stream(parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
+        await Preflight(parts.experiment.system, parts.workload, parts.clients, parts.clock).run(random)
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
         """Return `Steps` for a stepwise file."""
@@ -152,8 +163,8 @@ class ServiceDeployment(Deployment):
                 self.parts.journal.beyond_network_faults(name, why)
 
 
-class EffectsDeployment(ServiceDeployment):
-    """For a file with a scenario or with effects: the preflight, each recovery and the end all wait for effects."""
+class OwnRequestsDeployment(ServiceDeployment):
+    """For a scenario or declared operations. The preflight, each recovery and the end wait for any declared effects."""
 
     every_node_serves = True
 
@@ -169,7 +180,8 @@ class EffectsDeployment(ServiceDeployment):
             settle_ns=parts.settle_ns,
             timeout_ns=parts.recovery_timeout_ns,
         )
-        self._workload = cast("ApplicationWorkload", parts.workload)
+        assert isinstance(parts.workload, ApplicationWorkload), "`has_own_requests` means this workload"
+        self._workload = parts.workload
         self._relay = Relay(self._workload, parts.clients, parts.members)
         parts.clients.on_outcome.append(self._application.saw_outcome)
         self.recovery.after_each_fault.append(self._application.wait_for_new_effects)
@@ -184,7 +196,11 @@ class EffectsDeployment(ServiceDeployment):
     async def preflight(self) -> None:
         """Send each declared operation until it succeeds, and wait for its effects. Older data does not count."""
         await self._queries.ignore_existing_ids()
-        await self._preflight.try_declared_operations(self.parts.recovery_timeout_ns)
+        system = self.parts.experiment.system
+        for name, service in system.services.items():
+            for operation in service.operations:
+                if (why := await self._why_it_keeps_failing(operation)) is not None:
+                    raise RunError(f"{'.'.join(system.path_of(name))}.operations.{operation}: {why}")
         try:
             await self._application.wait_for_first_effects()
         except RunError:
@@ -193,6 +209,18 @@ class EffectsDeployment(ServiceDeployment):
         self._check_redis_databases()
         if not self.parts.experiment.has_trials:  # Trials have a warm-up of their own.
             await self._prepare_load()
+
+    async def _why_it_keeps_failing(self, operation: str) -> str | None:
+        """Repeat an operation until it succeeds. Return its last error if the time is up, or if the file is wrong."""
+        clock = self.parts.clock
+        deadline_ns = clock.now_ns() + self.parts.recovery_timeout_ns
+        while True:
+            row = await self._relay.complete(replace(self._workload.scripted(operation, None), extra={"preflight": {}}))
+            if not row.error:
+                return None
+            if row.error[0] == error_name(ErrorCode.NOT_SUPPORTED) or clock.now_ns() >= deadline_ns:
+                return "no answer within workload.timeout" if row.error[0] == "net-timeout" else str(row.error[-1])
+            await clock.sleep(RETRY_NS)
 
     async def _prepare_load(self) -> None:
         """Add the scenario to the workload, and choose the rate if the file has none."""
@@ -206,9 +234,7 @@ class EffectsDeployment(ServiceDeployment):
             self.parts.journal.event(RateChosen, rate=rate)
 
     async def _try_operation(self, name: str) -> bool:
-        invocation = self._workload.scripted(name, None)
-        assert invocation.node, "the replicas take turns"
-        return not (await self._relay.send(Request(name, invocation.value), invocation.node)).is_error
+        return (await self._relay.complete(self._workload.scripted(name, None))).is_answer
 
     async def _add_scenario(self) -> Attempt:
         """Warm up the scenario, and return how to run one more copy. Raises RunError if it is not usable."""
@@ -242,7 +268,7 @@ class EffectsDeployment(ServiceDeployment):
         if not parts.experiment.has_trials:
             return super().make_driver(schedule, search)
         client = TrialClient(parts.experiment.system, self._relay, parts.members, parts.journal, parts.clock)
-        watcher = Watcher(parts.experiment, self._queries)
+        watcher = ChangeWatcher(parts.experiment, self._queries)
         assert self._router.labeller, "the messages of an application have labels"
         self._router.labeller.observers += [client.saw_message, watcher.saw_message]
         return Trials(self._application, watcher, client, schedule, self.recovery, search)
@@ -301,7 +327,7 @@ def install_services(
 ) -> Iterator[Deploy]:
     """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
     data_folders = {node: Path(data_directory(node)) for node in experiment.system.node_names()}
-    deployment_class = EffectsDeployment if experiment.has_own_requests else ServiceDeployment
+    deployment_class = OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
     with (
         _mount_disks(experiment, list(data_folders.values())) as why_not,
         _make_carrier(experiment, system_class, seed, data_folders) as carrier,

@@ -8,13 +8,7 @@ Timing, timeouts and recording are left to `clients.py`. For example, in `key-va
     reply    {"type": "read_ok", "value": 7}
     outcome  Outcome("ok", [3, 7])
 
-A run uses its workload in this order:
-
-- The *load* is the operations that `next` chooses. It runs during the faults, and for a *grace period* after them.
-- Then clients send nothing for the `settle` time, so that replicas can catch up.
-- The *final reads* (`final`) show the checks what the system has kept.
-
-An operation without an answer is *indeterminate*: it may have taken effect, or may still do so.
+The *load* is the operations that `next` chooses. It ends with the grace period, and `final` gives the final reads.
 """
 
 from dataclasses import dataclass
@@ -56,7 +50,7 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ()
     """Names of options that default to the pattern's option of the same name."""
 
-    retry: str = "no"
+    retry: Literal["no", "elsewhere"] = "no"
     """"elsewhere": a refused client asks the leader or the next node, within the timeout. "no": the operation fails."""
 
     def shares(self) -> dict[str, float]:
@@ -132,7 +126,7 @@ class Workload:
     to a node that has stopped answering.
     """
     exhaustible = frozenset[str]()
-    """Operations that a healthy system may refuse for ever, because money or stock is used up. See refusals.py."""
+    """Operations that a healthy system may refuse for ever, because money or stock is used up. See control_run.py."""
     exclusive: ClassVar[frozenset[str]] = frozenset()
     """Operations on something that only one client can hold, such as a lock.
 

@@ -20,10 +20,13 @@ from chaosctl.runner.workloads.kafka import Kafka
 from chaosctl.runner.workloads.key_value import KeyValue, KeyValueOptions
 from chaosctl.runner.workloads.maelstrom import Broadcast, BroadcastOptions, CommutativeOptions, PnCounter, neighbours
 from chaosctl.runner.workloads.mergeable import Counter, MergeableOptions, Set, SetOptions
+from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.queue import Queue, QueueOptions
+from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
-from tests.conftest import plan_of
+from chaosctl.support.errors import BadInput
+from tests.conftest import plan_of, text_of
 
 NODES = ("n1", "n2", "n3")
 
@@ -90,6 +93,11 @@ def test_clients_use_the_accounts_that_the_pattern_has():
     assert plan.workload.options.accounts == 2
 
 
+def test_a_misspelt_retry_is_refused():
+    with pytest.raises(BadInput, match="elsewhere"):
+        plan_of(text_of("saga/no-fault"), overrides=["workload.options.retry=elsewere"])
+
+
 def test_a_hot_bank_uses_two_accounts_alone():
     for transfer in generate(make_bank(accounts=50, audits=0.0, hot=1.0), 50):
         assert {transfer.value["from"], transfer.value["to"]} == {"a0", "a1"}
@@ -116,6 +124,15 @@ def test_unknown_balances_are_audited_before_transfers():
     assert sorted((audit.f, audit.node) for audit in audits) == [("audit", node) for node in NODES]
     assert bank.next(0, random).f == "transfer"
     assert Bank(BankOptions(audits=0, balance=100), NODES, {}).next(0, random).f == "transfer"
+
+
+# The shop.
+
+
+@pytest.mark.parametrize("orders", [None, [7], [[7]], [["7", 2]]])
+def test_a_row_of_the_wrong_shape_is_malformed(orders):
+    outcome = outcome_of(Shop(Shop.Options(), NODES, {}), Invocation("books"), {"type": "books_ok", "orders": orders})
+    assert outcome.error[0] == "malformed"
 
 
 # Transactions.
