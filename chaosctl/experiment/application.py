@@ -101,6 +101,8 @@ def application_plan(
     for name, table in service_tables(system).items():
         if table.get("leave_out"):
             left_out[f"faults of {name}"] = "the file says leave_out = true"
+        elif _has_peers(table):
+            left_out[f"faults between the replicas of {name}"] = "the default faults hit only links between services"
     if is_on_packets:
         left_out |= dict.fromkeys(("burst", "half-open"), NEEDS_STREAMS)
     faults = _default_faults(system, delay_beyond(timeout_s))
@@ -157,6 +159,12 @@ def _knows_address(system: TomlTable, caller: str, callee: str) -> bool:
         return callee in container.get("uses", ())
     templates = [system["services"][caller], system.get("environment")]
     return any(match["word"] == callee for match in placeholders(templates))
+
+
+def _has_peers(service: TomlTable) -> bool:
+    """Return whether the replicas of a service talk to each other."""
+    knows_peers = any(match["word"] in ("peer", "peers", "members") for match in placeholders(service))
+    return service.get("replicas", 1) != 1 and (knows_peers or bool(service.get("kind")))
 
 
 def _link_faults(callers: list[str], callee: str, delay_s: float) -> Iterator[UnscheduledFault]:

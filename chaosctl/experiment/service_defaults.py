@@ -226,9 +226,9 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
 def default_plan_for(
     system: TomlTable, transport: Transport, timeout_s: float, promises: Collection[str], duration_s: float | None
 ) -> DefaultPlan:
-    """Return the default faults for a `[system]` table: on the links of an application, or else within a cluster."""
+    """Return the default faults for a `[system]` table: between several services, or else within the only one."""
     is_on_packets = transport == "packets"
-    if _has_named_programs(system):
+    if len(service_tables(system)) > 1 or system.get("compose"):  # A container can have no power cut.
         return application.application_plan(system, timeout_s, promises, duration_s, is_on_packets=is_on_packets)
     return default_plan(_node_names(system) or ["n1"], timeout_s, promises, duration_s, is_on_packets=is_on_packets)
 
@@ -240,7 +240,7 @@ def _add_default_plan(data: TomlTable, catalogue: Catalogue, diagnostics: Diagno
     builder = TableBuilder(catalogue, Diagnostics(diagnostics.file), {}, SystemTable)  # Its errors are reported later.
     network = builder.build(NetworkTable, data["network"] if isinstance(data["network"], dict) else {})
     named = [service.get("network") for service in service_tables(system).values()]
-    transport = select_transport(named, packet_keys(network), is_compose="compose" in system)
+    transport = select_transport(named, packet_keys(network), is_compose=bool(system.get("compose")))
     plan = default_plan_for(system, transport, timeout_s, _promises(data), _seconds_or_none(data.get("duration")))
     _add_faults_and_times(data, plan, diagnostics)
     if not _node_names(system):

@@ -13,7 +13,8 @@ import pytest
 
 from chaosctl.experiment.config_files import write_filled
 from chaosctl.experiment.load import load, load_file
-from chaosctl.experiment.toml.dump import dump
+from chaosctl.experiment.service_defaults import default_plan_for
+from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
@@ -226,3 +227,27 @@ def test_variables_work_in_every_text_and_stay_out_of_results_where_they_may_be_
     del os.environ["WAIT"]
     with pytest.raises(BadInput, match=r"app.toml:3:\d+: recovery_timeout: the environment variable WAIT is not set"):
         load_file(tmp_path / "app.toml", catalogue())
+
+
+@pytest.mark.parametrize(("loss", "has_half_open"), [(0, True), (0.01, False)])
+def test_the_default_plan_of_one_named_program_fits_its_transport(loss, has_half_open):
+    text = f"""
+        name = "lossy"
+        network.loss = {loss}
+        [system.services.store]
+        start = ["./store", "{{listen:8080}}", "{{peers:8080}}"]
+        ready = "http://{{listen:8080}}/"
+        replicas = 3
+        operations = {{ read = {{ get = "/{{key}}" }}, write = {{ put = "/{{key}}", body = "{{value}}" }} }}
+    """
+    assert ("half-open" in {fault.kind for fault in load(text, catalogue()).faults}) == has_half_open
+
+
+def test_the_default_plan_says_that_it_does_not_split_a_cluster():
+    def left_out(*overrides):
+        system = as_written(load_file(SHOP, catalogue(), overrides).system)
+        return list(default_plan_for(system, "streams", 1, (), None).left_out)
+
+    assert left_out("system.services.api.replicas=3") == []
+    peers = 'system.services.api.environment.PEERS="{peers:8080}"'
+    assert left_out("system.services.api.replicas=3", peers) == ["faults between the replicas of api"]

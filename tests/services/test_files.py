@@ -250,8 +250,13 @@ def test_an_error_in_the_short_form_names_the_line_and_key_of_the_file():
         ('kind = "etcd"\nreplicas = 2\noptions.serializable = true', ["db-1", "db-2"], True),
         ('kind = "mariadb"', ["db"], False),
         (f'endpoints = ["http://a:80", "http://b:80"]\noperations = {{ {READ}, {WRITE} }}', ["db-1", "db-2"], False),
+        (
+            f'start = ["db"]\nready = "http://{{listen:80}}"\nreplicas = 2\noperations = {{ {READ}, {WRITE} }}',
+            ["db-1", "db-2"],
+            True,
+        ),
     ],
-    ids=["cluster", "one server", "endpoints"],
+    ids=["cluster", "one server", "endpoints", "program"],
 )
 def test_a_named_service_accepts_the_keys_of_the_short_form(keys, nodes, has_partitions):
     experiment = load(f'name = "x"\n[system.services.db]\n{keys}', catalogue())
