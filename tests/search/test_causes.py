@@ -4,11 +4,18 @@ import pytest
 
 from chaosctl.analysis.history.changes import Measure, differences
 from chaosctl.analysis.history.trials import Symptom
+from chaosctl.analysis.verdict.result import untested, violated
 from chaosctl.experiment.model import ServiceTable
 from chaosctl.faults.network.labelled import common_label, has_label
 from chaosctl.runner.trials.client import MessageKind
 from chaosctl.search.application.candidates import Candidate
-from chaosctl.search.application.causes import blame_resets_first, explained_by_late_work, group_by_cause, suspect_of
+from chaosctl.search.application.causes import (
+    blame_resets_first,
+    explained_by_late_work,
+    group_by_cause,
+    suspect_of,
+    unexplained_checks,
+)
 from chaosctl.search.application.sites import Site
 
 
@@ -40,6 +47,14 @@ def test_suspects_are_grouped_by_cause_with_the_worst_first():
         "POST /pay, half done: log, payments": 2,
     }
     assert [group[0].symptom.kind for group in group_by_cause(suspects).values()][::2] == ["lost", "lost", "doubled"]
+
+
+def test_a_suspect_does_not_excuse_damage_to_other_requests():
+    suspects = [suspect("lost", "hook")]
+    assert unexplained_checks({"effects": untested("A job is pending.")}, suspects) == []
+    checks = {"effects": violated("A payment happened twice.")}
+    assert [each.result for each in unexplained_checks(checks, suspects)] == ["unknown"]
+    assert [each.result for each in unexplained_checks(checks, [])] == ["fail"]
 
 
 def test_a_server_is_not_blamed_for_what_a_reset_at_the_same_message_loses_too():

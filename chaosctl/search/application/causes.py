@@ -18,6 +18,7 @@ from typing import NamedTuple, get_args
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.files.findings import CheckResult, Verdict
 from chaosctl.analysis.history.trials import Symptom, SymptomKind
 from chaosctl.experiment.model import ServiceTable
 from chaosctl.experiment.system_text import why_it_forgets
@@ -101,6 +102,20 @@ def explained_by_late_work(cleared: Sequence[Suspect], late: Container[int]) -> 
         if first.position < second.position and set(second.symptom.subjects) & set(first.symptom.subjects):
             positions |= {first.position, second.position}
     return [each for each in cleared if each.position in positions]
+
+
+def unexplained_checks(checks: Mapping[str, CheckResult], suspects: Sequence[Suspect]) -> list[CheckResult]:
+    """Return the results of the search's own checks, without those that only repeat what its suspects show."""
+    results = {name: result for name, result in checks.items() if name != "changes"}
+    if any(suspect.symptom.kind == "stuck" for suspect in suspects):
+        results.pop("progress", None)
+    if any(suspect.symptom.subjects for suspect in suspects):
+        # Their leftovers can make this check unknown. But it ignores their IDs, so a failure is about other requests.
+        effects = results.pop("effects", None)
+        if effects and effects.result is Verdict.FAIL:
+            why = f"{effects.why} No trial showed this, so its cause is not known."
+            results["effects"] = replace(effects, result=Verdict.UNKNOWN, why=why)
+    return list(results.values())
 
 
 def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:

@@ -24,7 +24,13 @@ from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
-from chaosctl.search.application.causes import Cause, Suspect, explained_by_late_work, group_by_cause
+from chaosctl.search.application.causes import (
+    Cause,
+    Suspect,
+    explained_by_late_work,
+    group_by_cause,
+    unexplained_checks,
+)
 from chaosctl.search.application.confirmation import ApplicationFile, Confirmation
 from chaosctl.search.application.search import FaultSearch, Progress
 from chaosctl.search.explore import ExploreOptions
@@ -50,7 +56,7 @@ def explore_application(
     suspects = application.suspects(list(search.trials), trials_of(run.recording))
     result.examine(suspects)
 
-    checks = _unexplained_checks(run, suspects)
+    checks = unexplained_checks(run.verdict.checks, suspects)
     gaps = [
         *(event.why for event in events_of(run.recording, UnlabelledTraffic)),
         *search.gaps(),
@@ -204,16 +210,6 @@ def _remarks(search: FaultSearch, late_work: list[Suspect]) -> Iterator[str]:
         if trial.remark and not trial.symptom and candidate.request not in requests[trial.remark]:
             requests[trial.remark].append(candidate.request)
     yield from (f"{', '.join(names)}: {remark}." for remark, names in requests.items())
-
-
-def _unexplained_checks(run: RunResult, suspects: list[Suspect]) -> list[CheckResult]:
-    """Return the results of the search's own checks, without those that only repeat what its suspects show."""
-    explained = {"changes"}
-    if any(suspect.symptom.kind == "stuck" for suspect in suspects):
-        explained.add("progress")
-    if any(suspect.symptom.subjects for suspect in suspects):
-        explained.add("effects")
-    return [result for name, result in run.verdict.checks.items() if name not in explained]
 
 
 def _decide_verdict(
