@@ -12,6 +12,7 @@ import msgspec
 import typer
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.files.exploration import read_exploration
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.folder import METRICS_FILE, VERDICT_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import find_runs
@@ -171,6 +172,8 @@ def _reevaluate(folder: Path) -> StoredRun:
     from chaosctl.runner.subjects import subject_of  # noqa: PLC0415 - slow to import.
     from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415 - slow to import.
 
+    if read_exploration(folder):  # Its verdict also rests on the trials that were planned, and on their repetitions.
+        raise BadInput(f"{folder}: an exploration cannot be checked again. Use `chaosctl report`, or explore again.")
     run = read_run(folder)
     experiment = recorded_experiment(run)
     subject = subject_of(experiment)

@@ -101,6 +101,7 @@ def test_a_search_that_was_cut_short_does_not_pass():
         assert "--limit" in report
     junit = Path(run_chaosctl("report", "--junit").stdout.strip())
     assert '<error message="unknown' in junit.read_text()
+    assert run_chaosctl("check", "--write").returncode == ExitCode.BAD_INPUT, "its one run alone would pass"
 
 
 @pytest.mark.conformance
