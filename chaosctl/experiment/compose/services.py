@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, is_compose_file, read_project
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Mount, is_compose_file, read_project
 from chaosctl.experiment.compose.servers import has_append_only_file, kind_of
 from chaosctl.experiment.service import service_tables
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
@@ -141,11 +141,19 @@ def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterato
         if volume["type"] == "volume" and volume.get("source") in external:
             yield f'has the external volume "{volume["source"]}"'
     for mount in service.mounts:
-        # Even a read-only mount lets a container use a socket, such as the engine's.
-        holds_sockets = Path("/run").is_relative_to(mount.source) or mount.source.is_relative_to("/run")
         with suppress(PermissionError):
-            if holds_sockets or mount.source.suffix == ".sock" or mount.source.is_socket():
+            if _has_sockets(mount):
                 yield f"mounts {mount.source}, where sockets of this machine are"
+
+
+def _has_sockets(mount: Mount) -> bool:
+    """Even a read-only mount lets a container use a socket, such as the engine's or that of a database in /tmp."""
+    source = mount.source
+    is_in_run = source.is_relative_to("/run") and not source.is_relative_to("/run/media")  # There are USB disks.
+    if is_in_run or Path("/run").is_relative_to(source) or source.suffix == ".sock" or source.is_socket():
+        return True
+    # A writable folder is copied, without its sockets.
+    return not mount.is_writable and source.is_dir() and any(path.is_socket() for path in source.iterdir())
 
 
 # The tables of the services.

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import stat
 from pathlib import Path
 
 import pytest
@@ -103,7 +104,10 @@ def test_the_file_can_overrule_each_guess():
 
 
 def test_what_could_touch_real_data_is_refused_all_at_once():
+    os.makedirs("sockets")
+    os.mknod("sockets/.s.PGSQL.5432", stat.S_IFSOCK)
     services = {
+        "report": {"image": "own", "volumes": ["./sockets:/tmp:ro"]},
         "proxy": {"image": "own", "volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"]},
         "agent": {"image": "own", "network_mode": "host", "privileged": True},
         "db": {"image": "postgres", "volumes": ["real:/var/lib/postgresql/data"]},
@@ -113,6 +117,7 @@ def test_what_could_touch_real_data_is_refused_all_at_once():
 
     for part in ("docker.sock", "network_mode: host", "privileged", 'external volume "real"', 'skip=["proxy"]'):
         assert part in str(error.value)
+    assert "sockets, where sockets of this machine are" in str(error.value)
 
 
 def test_a_compose_file_can_be_validated_without_a_scenario():
