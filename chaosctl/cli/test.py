@@ -148,9 +148,12 @@ def _run_once(
 
 def _program_words(text: str) -> list[str]:
     """Return the words of --bin: a file, or a program with its first arguments, such as "python3 node.py"."""
-    if not Path(text).is_file():
+    if Path(text).is_file():
+        return [text if "/" in text else f"./{text}"]  # A name without a slash would be looked up in PATH.
+    try:
         return shlex.split(text) or [text]
-    return [text if "/" in text else f"./{text}"]  # A name without a slash would be looked up in PATH.
+    except ValueError as error:
+        raise BadInput(f"--bin {text}: {error}") from error
 
 
 def _node_names(count: int | None, names: str | None) -> list[str]:

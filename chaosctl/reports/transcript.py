@@ -210,7 +210,7 @@ def _body_text(row: MessageRow) -> str:
     """Return the fields of a message. Of the traffic between services, only the IDs of requests are known."""
     if not bytes(row.body):
         return printable(", ".join(row.ids), MAX_VALUE_CHARS)
-    body = msgspec.json.decode(row.body)
+    body = msgspec.json.decode(bytes(row.body).decode(errors="replace"))  # A node may send bytes that are no UTF-8.
     return _fields_text({key: value for key, value in body.items() if key not in _ENVELOPE_FIELDS})
 
 

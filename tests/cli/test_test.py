@@ -148,6 +148,7 @@ def test_kill_has_quick_restarts_and_a_long_outage():
         (["-w", "broadcast", "--topology", "star"], "topology"),
         (["-w", "txn-list-append", "--consistency-models", "serialisable"], 'Did you mean "serializable"'),
         (["-w", "echo", "--key-count", "3"], "keys"),
+        (["--bin", "python3 'node.py"], "No closing quotation"),
         (["--without", "cass"], 'Did you mean "cas"'),
         (["-w", "kafka", "--without", "poll"], "commit_offsets"),
         (["-w", "broadcast", "--without", "read"], "need all its operations"),

@@ -62,6 +62,12 @@ def test_golden_transcript_is_short(name):
     assert max(map(len, lines)) <= MAX_WIDTH
 
 
+def test_a_body_that_is_no_utf_8_is_shown(transcript_of):
+    builder = RunBuilder().message(1, "n1", "n2", body=msgspec.Raw(b'{"type": "vote", "for": "Ren\xe9"}'))
+    (line,) = transcript_of(builder)
+    assert 'for "Ren' in line
+
+
 def test_messages_are_named_as_in_triggers(transcript_of):
     builder = RunBuilder().message(1, "n1", "n2", body=vote_body(term=1)).message(2, "n1", "n3", body=vote_body(term=1))
     builder.message(3, "n1", "n2", body=vote_body(term=2)).message(4, "n1", "n2", "delivered", id=2)
