@@ -97,7 +97,9 @@ $(VENV)/.installed: pyproject.toml | $(VENV)
 	@$(BIN)/pip install -qq --disable-pip-version-check -e .
 	@touch $@
 
+# The pip that comes with Python 3.11 needs twice as long for so many packages.
 $(VENV)/.developer: pyproject.toml | $(VENV)
+	@$(BIN)/pip install -qq --disable-pip-version-check 'pip>=25'
 	@$(BIN)/pip install -qq --disable-pip-version-check -e '.[dev]'
 	@touch $(VENV)/.installed $@
 

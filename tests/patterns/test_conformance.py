@@ -57,6 +57,7 @@ def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
 def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
     if "processes" not in runtimes_of(name):
         pytest.skip("the experiment runs only in simulation")
-    need(*(kind for kind in ("postgresql", "mariadb", "redis") if f'"{kind}"' in text_of(name)))
-    run = on_processes(name, slowdown=SLOWDOWN)
+    servers = [kind for kind in ("postgresql", "mariadb", "redis") if f'"{kind}"' in text_of(name)]
+    need(*servers)
+    run = on_processes(name, slowdown=None if servers else SLOWDOWN)  # A real server cannot run slower.
     assert run.as_expected, run.why
