@@ -39,13 +39,14 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> "ExperimentFile | None":
-    """Collect TOML files that have a `[system]` table."""
+    """Collect TOML files that have a `[system]` table, or take it from the file in `application`."""
     if file_path.suffix != ".toml" or not parent.config.getoption("--chaos"):
         return None
     import tomli
 
     try:
-        may_be_experiment = "system" in tomli.loads(file_path.read_text(encoding="utf-8"))
+        data = tomli.loads(file_path.read_text(encoding="utf-8"))
+        may_be_experiment = "system" in data or isinstance(data.get("application"), str)
     except (tomli.TOMLDecodeError, UnicodeDecodeError):
         may_be_experiment = True  # Collect the file, so that its syntax error is reported.
     return ExperimentFile.from_parent(parent, path=file_path) if may_be_experiment else None

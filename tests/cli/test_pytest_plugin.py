@@ -83,11 +83,15 @@ def test_buggy_program_fails_and_its_results_are_not_collected(run_pytest):
     assert "1 test collected" in run_pytest({}, "--chaos", "--collect-only").stdout
 
 
-def test_invalid_file_is_a_collection_error(run_pytest):
-    misspelt_pattern = 'name = "wrong"\nduration = "1s"\nsystem.pattern = "paxoss"\n'
-    result = run_pytest({"wrong.toml": misspelt_pattern}, "--chaos", "wrong.toml")
+@pytest.mark.parametrize(
+    ("keys", "message"),
+    [('system.pattern = "paxoss"', 'Did you mean "paxos"'), ('application = "shop.toml"', "no such file: shop.toml")],
+    ids=["experiment", "file of trials"],
+)
+def test_invalid_file_is_a_collection_error(run_pytest, keys, message):
+    result = run_pytest({"wrong.toml": f'name = "wrong"\nduration = "1s"\n{keys}\n'}, "--chaos", ".")
     assert result.returncode == pytest.ExitCode.INTERRUPTED
-    assert 'Did you mean "paxos"' in result.stdout
+    assert message in result.stdout
 
 
 def test_without_the_option_nothing_is_collected(run_pytest):
