@@ -87,17 +87,15 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     selection = scope_class.select(data, catalogue)
     option_names = {table: struct.__struct_fields__ for table, struct in selection.option_structs.items()}
     experiment = TableBuilder(catalogue, diagnostics, option_names, scope_class.system_table).build(Experiment, data)
-    converted_tables = _convert_options(experiment, selection, diagnostics)
+    experiment = _with_converted_options(experiment, selection, diagnostics).with_code(code)
     scope = scope_class(experiment, catalogue, diagnostics, selection)
-    scope.check_options(converted_tables)
     _check_semantics(scope)
     diagnostics.raise_if_any()
 
     # The remaining checks need an experiment that is valid so far.
     _check_swarm_values(experiment, text, catalogue, overrides, diagnostics)
     diagnostics.raise_if_any()
-    experiment = experiment.model_copy(update=converted_tables).with_code(code)
-    scope.check_finished(experiment)
+    scope.check_finished()
     diagnostics.raise_if_any()
 
     # On a slow network, the default timeout of clients grows.
@@ -186,14 +184,12 @@ def _check_swarm_values(
 # `[system.options]` and `[workload.options]`.
 
 
-def _convert_options(
-    experiment: Experiment, selection: Selection, diagnostics: Diagnostics
-) -> dict[str, TableWithOptions]:
-    """Return the tables "system" and "workload" with only their valid options, and with durations in seconds."""
+def _with_converted_options(experiment: Experiment, selection: Selection, diagnostics: Diagnostics) -> Experiment:
+    """Return the experiment with only its valid options, and with their durations and shares as numbers."""
     tables = {}
     for name, struct in selection.option_structs.items():
         table: TableWithOptions = getattr(experiment, name)
         valid_options = check_options(struct, table.options, (name, "options"), diagnostics)
         durations = duration_options(struct)  # type: ignore[arg-type]  # Every class is hashable.
         tables[name] = table.with_options(valid_options, durations & set(valid_options))
-    return tables
+    return experiment.model_copy(update=tables)

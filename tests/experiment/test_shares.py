@@ -21,7 +21,7 @@ faults = [
     { kind = "reorder", probability = SHARE },
     { kind = "clock", target = "n1", drift = SHARE },
 ]
-expect = { tolerance = SHARE, thresholds = [{ metric = "availability", min = SHARE }] }
+expect = { tolerance = SHARE, thresholds = [{ metric = "availability", f = "read", min = SHARE }] }
 [network]
 loss = SHARE
 duplicate = SHARE

@@ -1,9 +1,7 @@
 """The scope of a pattern: its roles, messages, events and points, and whether its options can work together."""
 
-from collections.abc import Mapping
-
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import Experiment, FaultTable, TableWithOptions
+from chaosctl.experiment.model import Experiment, FaultTable
 from chaosctl.experiment.placement import place_pattern
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.timeouts import Timeouts
@@ -48,27 +46,6 @@ class PatternScope(Scope):
             workload, {"system": pattern.options, "workload": catalogue.workload_options(workload)}, pattern
         )
 
-    def check_options(self, tables: Mapping[str, TableWithOptions]) -> None:
-        """Check that the pattern has as many accounts or items as the workload needs.
-
-        Some options exist in both tables. Clients of a bank with 10 `accounts` may use 5 of them, but not 20.
-        """
-        has_errors = any(self.diagnostics.has_error_at(table, "options") for table in ("system", "workload"))
-        if self.workload not in self.pattern.workloads or has_errors:
-            return
-
-        system_options = self.pattern.options(**tables["system"].options)
-        workload_struct = self.selection.option_structs["workload"]
-        for name in workload_struct.inherited_from_pattern:
-            available = getattr(system_options, name)
-            requested = tables["workload"].options.get(name)
-            if requested is not None and requested > available:
-                problem = f"must be at most {available}, as system.options.{name} says."
-                self.diagnostics.add(("workload", "options", name), problem)
-            elif requested is None and not self.experiment.workload.script:
-                # The workload takes the pattern's value, so that must be valid for the workload too.
-                check_options(workload_struct, {name: available}, ("system", "options"), self.diagnostics)
-
     def check_subject(self) -> None:
         system = self.experiment.system
         pattern = self.pattern
@@ -76,6 +53,7 @@ class PatternScope(Scope):
             problem = unknown_name_text("pattern", system.pattern, self.catalogue.patterns)
             self.diagnostics.add(("system", "pattern"), problem)
 
+        self._check_shared_options()
         self._check_roles()
         for check in (self._check_placement, self._check_quorums, self._check_replication):
             if self.nodes is not None and not self.diagnostics.has_error_at("system"):
@@ -96,21 +74,42 @@ class PatternScope(Scope):
                 (*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults."
             )
 
-    def check_finished(self, experiment: Experiment) -> None:
+    def check_finished(self) -> None:
         """Check that no duration `x_min` exceeds `x_max`. Either may be a default that depends on the network."""
         names = duration_options(self.pattern.options)
         for max_name in sorted(names):
             min_name = max_name.removesuffix("_max") + "_min"
             if not max_name.endswith("_max") or min_name not in names:
                 continue
-            seconds = Timeouts(experiment, self.pattern).seconds_by_option
+            seconds = Timeouts(self.experiment, self.pattern).seconds_by_option
             if seconds[min_name] > seconds[max_name]:
-                name_in_file = max_name if max_name in experiment.system.options else min_name
+                name_in_file = max_name if max_name in self.experiment.system.options else min_name
                 values = f"{duration_text(seconds[min_name])} and {duration_text(seconds[max_name])}"
                 problem = f"{min_name} must not be above {max_name}, but they are {values}."
                 self.diagnostics.add(("system", "options", name_in_file), problem)
 
-    # Roles and quorums.
+    # Options, roles and quorums.
+
+    def _check_shared_options(self) -> None:
+        """Check that the pattern has as many accounts or items as the workload needs.
+
+        Some options exist in both tables. Clients of a bank with 10 `accounts` may use 5 of them, but not 20.
+        """
+        has_errors = any(self.diagnostics.has_error_at(table, "options") for table in ("system", "workload"))
+        if self.workload not in self.pattern.workloads or has_errors:
+            return
+
+        system_options = self.pattern.options(**self.experiment.system.options)
+        workload_struct = self.selection.option_structs["workload"]
+        for name in workload_struct.inherited_from_pattern:
+            available = getattr(system_options, name)
+            requested = self.experiment.workload.options.get(name)
+            if requested is not None and requested > available:
+                problem = f"must be at most {available}, as system.options.{name} says."
+                self.diagnostics.add(("workload", "options", name), problem)
+            elif requested is None and not self.experiment.workload.script:
+                # The workload takes the pattern's value, so that must be valid for the workload too.
+                check_options(workload_struct, {name: available}, ("system", "options"), self.diagnostics)
 
     def _check_roles(self) -> None:
         """Check that `[system.roles]` gives roles of the pattern to existing nodes."""

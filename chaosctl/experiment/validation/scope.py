@@ -17,15 +17,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import (
-    POWER_CUT,
-    Experiment,
-    FaultTable,
-    SystemTable,
-    TableWithOptions,
-    is_client,
-    means_clients,
-)
+from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable, SystemTable, is_client, means_clients
 from chaosctl.experiment.service import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -127,9 +119,6 @@ class Scope:
         workload = selected_name(data, "workload", "kind", catalogue.workloads)
         return Selection(workload, {"workload": catalogue.workload_options(workload)} if workload else {})
 
-    def check_options(self, tables: Mapping[str, TableWithOptions]) -> None:
-        """Check the options of "system" and "workload" against each other. `tables` have only the valid ones."""
-
     def check_subject(self) -> None:
         """Check what only this kind of subject demands of the file."""
 
@@ -140,8 +129,8 @@ class Scope:
         if getattr(fault, "disk", None) == POWER_CUT:
             self.diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
 
-    def check_finished(self, experiment: Experiment) -> None:
-        """Check what needs an otherwise valid experiment, with its options in seconds."""
+    def check_finished(self) -> None:
+        """Check what needs an otherwise valid experiment."""
 
     def _reject_pattern_values(self, fault: FaultTable, path: KeyPath) -> None:
         if key := fault.pattern_only_key():
