@@ -114,6 +114,7 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         ("system.services.api.operations.order.retrys=1", 'Did you mean "retries"'),
         ("system.services.api.headers={}", "has no ID"),
         ('system.services.api={ start = ["api"], operations.order.post = "/{id}" }', "needs `ready`"),
+        ('system.services={ a.start = ["a"], b = { start = ["b"], once = true, after = "a" } }', "with `ready`."),
         ('expect.outcomes.done=["paymnt"]', 'Did you mean "payment"'),
         ('faults=[{ kind = "crash", target = "workr" }]', 'Did you mean "worker"'),
         ('faults=[{ kind = "loss", target = "db" }]', "Use a reset"),

@@ -197,10 +197,12 @@ def _check_fits_other_services(scope: Scope, service: ServiceTable, path: KeyPat
 
 def _check_after(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     programs = [name for name, table in scope.experiment.system.services.items() if table.ready]
-    if service.after is not None and not service.once:
+    if service.after is None:
+        return
+    if not service.once:
         scope.diagnostics.add(path, "needs once = true.", at_key=True)
-    elif service.after not in (None, *programs):
-        scope.diagnostics.add(path, f"must be a program with `ready`. Valid: {join_names(programs)}.")
+    elif service.after not in programs:
+        scope.diagnostics.add(path, f"must be a program with `ready`.{suggestion(service.after, programs)}")
 
 
 def _check_container(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
