@@ -158,6 +158,7 @@ def test_errors_beyond_the_limit_are_only_counted(catalogue):
         pytest.param("raft", {"retry": "0s"}, {}, "system.options.retry", id="retries without a pause"),
         pytest.param("raft", {"snapshot": -1}, {}, "system.options.snapshot", id="negative count"),
         pytest.param("lease", {"drift": 1.0}, {}, "system.options.drift", id="drift of 100 %"),
+        pytest.param("two-phase-commit", {"backend": []}, {}, "system.options.backend", id="no backend"),
         pytest.param("quorum-register", {"w": 4}, {}, "system.options.w", id="quorum of 4 among 3 replicas"),
         pytest.param("raft", {}, {"options": {"keys": 0}}, "workload.options.keys", id="no keys"),
         pytest.param("raft", {}, {"options": {"reads": 2.0}}, "workload.options.reads", id="share above 1"),

@@ -66,17 +66,20 @@ def reject_dates(value: object, path: KeyPath, diagnostics: Diagnostics) -> None
 
 def _convert(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnostics) -> object:
     """Return the value with durations in seconds, and report its errors."""
-    if all(is_duration(member) for member in union_members(annotation)):
+    alternatives = union_members(annotation)
+    if all(map(is_duration, alternatives)):
         return _convert_duration(annotation, value, path, diagnostics)
+    if value == [] and list_item_type(annotation) in alternatives:  # The type is "one value, or several".
+        diagnostics.add(path, "must have at least 1 entry.")
 
     # Convert the items of a list or table one by one, so that each error points to its item.
-    for member in union_members(annotation):
+    for member in alternatives:
         if isinstance(value, list) and (item_type := list_item_type(member)):
             return [_convert(item_type, item, (*path, index), diagnostics) for index, item in enumerate(value)]
         if isinstance(value, dict) and (item_type := dict_value_type(member)):
             return {key: _convert(item_type, item, (*path, key), diagnostics) for key, item in value.items()}
 
-    converted = parse_share(value) if any(map(is_share, union_members(annotation))) else value
+    converted = parse_share(value) if any(map(is_share, alternatives)) else value
     if not _fits(annotation, converted):
         diagnostics.add(path, wrong_type_text(annotation, (), value))
     elif isinstance(converted, int | float) and converted < 0:
