@@ -3,6 +3,8 @@
 The fixture `catalogue`, in `conftest.py`, has toy patterns and faults. `real_catalogue()` has the built-in ones.
 """
 
+from dataclasses import replace
+
 import pytest
 import tomli
 from hypothesis import given, settings
@@ -15,7 +17,7 @@ from chaosctl.experiment.toml.positions import locate, path_text
 from chaosctl.experiment.values import toml_assignments, toml_text
 from chaosctl.runner.catalogue import catalogue as real_catalogue
 from chaosctl.support.errors import BadInput
-from tests.experiment.conftest import MINIMAL_EXPERIMENT
+from tests.experiment.conftest import MINIMAL_EXPERIMENT, Proposer
 
 MAX_FAULTS = 500
 
@@ -204,6 +206,12 @@ def test_target_may_be_the_leader_a_node_a_role_or_a_choice(pattern, target, cat
 def test_target_that_does_not_exist_is_rejected(pattern, target, catalogue):
     text = write_experiment(pattern, faults=[{"kind": "crash", "target": target}])
     assert find_error_paths(text, catalogue) == ["faults[0].target"]
+
+
+def test_leader_is_a_keyword_even_if_a_role_has_that_name(catalogue):
+    pattern = replace(catalogue.load_pattern("toy-consensus"), roles={"leader": Proposer})
+    text = write_experiment("toy-consensus", faults=[{"kind": "crash", "target": "leader"}])
+    assert find_error_paths(text, replace(catalogue, load_pattern=lambda _name: pattern)) == ["faults[0].target"]
 
 
 def test_unknown_event_gets_a_hint():

@@ -175,7 +175,7 @@ class Scope:
             return
         if word in GENERIC_TARGETS or (may_be_rest and word == "rest"):
             return
-        if self._means_leader(word):
+        if word in LEADER_TARGETS:
             self._check_leader(word, path)
         elif word == "rest":
             self.diagnostics.add(path, '"rest" is only valid in `groups`.')
@@ -198,7 +198,7 @@ class Scope:
         """Accept a sender or receiver of messages: a node, a client, a role or one of MAELSTROM_SERVICES."""
         if word in (*MAELSTROM_SERVICES, "clients") or (may_be_leader_or_all and word == "all"):
             return
-        if may_be_leader_or_all and self._means_leader(word):
+        if may_be_leader_or_all and word in LEADER_TARGETS:
             self._check_leader(word, path)
         elif is_client(word):
             self._check_client(word, path)
@@ -233,10 +233,6 @@ class Scope:
         """Accept an operation of the workload."""
         if self.operations is not None and word not in self.operations:
             self.diagnostics.add(path, unknown_name_text("operation", word, self.operations))
-
-    def _means_leader(self, word: str) -> bool:
-        """Return whether a word means the elected leader. A role of the same name takes precedence."""
-        return word in LEADER_TARGETS and word not in (self.roles or ())
 
     def _check_declared(self, word: str, path: KeyPath, noun: str, names: Sequence[str]) -> None:
         """Accept one of `names`, or any word if the system declares none."""
