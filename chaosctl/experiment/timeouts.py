@@ -14,7 +14,9 @@ so `Timeouts.advice` would tell the user to set 750 ms.
 
 from collections.abc import Iterator
 from math import ceil
-from typing import Any, NamedTuple, get_type_hints
+from typing import Any, NamedTuple
+
+import msgspec
 
 from chaosctl.experiment.latency import MIN_LATENCY_S, round_trip_s, timeout_factor
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment
@@ -194,13 +196,13 @@ class Timeouts:
 
 
 def _read_options(pattern: Pattern, given_options: dict[str, Any]) -> list[_Option]:
-    """Return the pattern's options that are durations, sorted by name."""
-    annotations = get_type_hints(pattern.options, include_extras=True)
-    options = []
-    for name in sorted(duration_options(pattern.options)):
-        local_default_s = getattr(pattern.options(), name)
-        options.append(_Option(name, annotations[name], local_default_s, given_options.get(name)))
-    return options
+    """Return the pattern's options whose default is one duration, and not a list or None, sorted by name."""
+    durations = duration_options(pattern.options)
+    return [
+        _Option(field.name, field.type, field.default, given_options.get(field.name))
+        for field in sorted(msgspec.structs.fields(pattern.options), key=lambda field: field.name)
+        if field.name in durations and isinstance(field.default, int | float)
+    ]
 
 
 def _settings_text(seconds_by_key: dict[str, float]) -> str:

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import MAX_DIAGNOSTICS
 from chaosctl.experiment.toml.parsing import MAX_FILE_BYTES
 from chaosctl.experiment.toml.positions import locate, path_text
@@ -179,6 +180,11 @@ def test_reversed_range_is_rejected():
     text = write_experiment("raft", system={"options": {"election_timeout_max": "1ms"}})
     with pytest.raises(BadInput, match="election_timeout_min must not be above election_timeout_max"):
         load(text, real_catalogue())
+
+
+def test_list_of_durations_is_no_timeout(catalogue):
+    timeouts = Timeouts(load(VALID_EXPERIMENT, catalogue), catalogue.load_pattern("toy-election"))
+    assert timeouts.node_options == {"heartbeat": 0.02, "pauses": [1.0, 120.0]}
 
 
 # Faults.

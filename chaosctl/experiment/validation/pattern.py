@@ -7,7 +7,7 @@ from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.validation.options import check_options, duration_options
+from chaosctl.experiment.validation.options import check_options
 from chaosctl.experiment.validation.scope import GENERIC_TARGETS, LEADER_TARGETS, Scope, Selection, selected_name
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
@@ -76,13 +76,10 @@ class PatternScope(Scope):
 
     def check_finished(self) -> None:
         """Check that no duration `x_min` exceeds `x_max`. Either may be a default that depends on the network."""
-        names = duration_options(self.pattern.options)
-        for max_name in sorted(names):
+        seconds = Timeouts(self.experiment, self.pattern).seconds_by_option
+        for max_name in seconds:
             min_name = max_name.removesuffix("_max") + "_min"
-            if not max_name.endswith("_max") or min_name not in names:
-                continue
-            seconds = Timeouts(self.experiment, self.pattern).seconds_by_option
-            if seconds[min_name] > seconds[max_name]:
+            if max_name.endswith("_max") and min_name in seconds and seconds[min_name] > seconds[max_name]:
                 name_in_file = max_name if max_name in self.experiment.system.options else min_name
                 values = f"{duration_text(seconds[min_name])} and {duration_text(seconds[max_name])}"
                 problem = f"{min_name} must not be above {max_name}, but they are {values}."
