@@ -87,6 +87,7 @@ def schema(catalogue: Catalogue) -> Schema:
         _add_descriptions(definitions[name], model)
 
     experiment = definitions.pop(name_of[Experiment])  # The root is the schema itself, and not one of its `$defs`.
+    experiment["required"] = ["name"]  # Services have a default `duration`, and a file of trials inherits `system`.
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "chaosctl experiment",
@@ -104,7 +105,8 @@ def _generate_definitions(models: list[type[BaseModel]]) -> tuple[dict[str, Sche
 
 
 def _add_valid_values(properties: dict[type[BaseModel], Schema], catalogue: Catalogue) -> None:
-    """Let editors offer the catalogue's names where the model accepts any string, and allow units in thresholds."""
+    """Let editors offer the catalogue's names where the model accepts any string, and allow what the loader converts."""
+    properties[ServiceTable]["files"] = {"type": "object", "additionalProperties": {"type": ["string", "object"]}}
     properties[SystemTable]["pattern"] = _name_or_file(catalogue.patterns)
     properties[WorkloadTable]["kind"] = _name_or_file(catalogue.workloads)
     properties[Threshold]["metric"] = _name_or_file(catalogue.dimensions_by_metric())
