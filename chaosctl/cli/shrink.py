@@ -66,7 +66,7 @@ def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
     try:
         path = find_experiment(name)
         experiment = load_file(path, catalogue())
-        if experiment.system.is_external:  # Planning locates the user's programs, and makes their paths absolute.
+        if experiment.system.pattern is None:  # Planning locates the user's programs, and makes their paths absolute.
             experiment = plan_of(experiment, path, seed=0, simulate=False).experiment
     except BadInput as experiment_error:
         if Path(name).is_file():  # The user means this file, so its errors are the answer.
@@ -89,7 +89,7 @@ def _read_run_folder(folder: Path) -> tuple[Experiment, int]:
     """
     run = read_run(folder)
     experiment = recorded_experiment(run)
-    if experiment.system.is_external:
+    if experiment.system.pattern is None:
         advice = f"If you trust them, name the file: chaosctl shrink {shell_argument(folder / EXPERIMENT_FILE)}"
         raise BadInput(f"{folder}: shrinking starts the programs that this run names. {advice}") from None
     return experiment, int(run.metadata["seed"])

@@ -328,11 +328,6 @@ class SystemTable(TableWithOptions):
         return self.pattern or f"your node {' '.join(self.command or ())}".strip()
 
     @property
-    def is_external(self) -> bool:
-        """Whether the nodes are external programs and not a built-in pattern."""
-        return self.command is not None or bool(self.services)
-
-    @property
     def compose_files(self) -> list[str]:
         return [self.compose] if isinstance(self.compose, str) else self.compose or []
 
