@@ -110,9 +110,8 @@ def _replace_secret(match: re.Match[str], key: str) -> str:
     """
     secret = match["value"]
     is_template = "${" in secret or "{{" in secret or any(placeholders(secret))
-    if (
-        is_template or secret.lower() in masking.SWITCH_WORDS or "\0" in secret
-    ):  # An environment variable cannot hold a NUL.
+    fits_in_variable = "\0" not in secret
+    if is_template or secret.lower() in masking.SWITCH_WORDS or not fits_in_variable:
         return match[0]
 
     name = match.groupdict().get("name") or key or "password"  # Only a label for the variable.

@@ -454,7 +454,7 @@ def means_clients(word: str) -> bool:
 class LinkRule(Table):
     """Messages that differ from the rest of the network. If several rules match, the last one counts."""
 
-    model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
+    model_config = ConfigDict(populate_by_name=True)
 
     source: str | None = Field(None, alias="from")
     """Sender: a node, a role, `clients` or one client, such as `c1`."""
@@ -506,7 +506,7 @@ class DiskTable(Table):
 class When(Table):
     """Starts a fault or a step at a message, an event or a named point. Use exactly one of these three."""
 
-    model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
+    model_config = ConfigDict(populate_by_name=True)
 
     message: str | None = None
     """Message type that a node or client sends. In an application: a label, such as `INSERT payments`."""
@@ -618,7 +618,7 @@ Race = Literal["twice", "two-users", "together"]
 class Match(Table):
     """Which messages a fault affects."""
 
-    model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
+    model_config = ConfigDict(populate_by_name=True)
 
     message: str | None = None
     """Message type, or a label in an application."""

@@ -15,6 +15,8 @@ from typing import Annotated, Any, NamedTuple
 
 from pydantic import BeforeValidator, PlainSerializer, WithJsonSchema
 
+from chaosctl.support.text import shorten
+
 TomlTable = dict[str, Any]
 """A table as the TOML parser returns it, before validation."""
 
@@ -213,8 +215,7 @@ def toml_key(key: str) -> str:
 
 def short_toml_text(value: object) -> str:
     """Return a value in TOML syntax, truncated for use in an error message."""
-    text = toml_text(value)
-    return text if len(text) <= MAX_SHOWN_CHARS else text[: MAX_SHOWN_CHARS - len("...")] + "..."
+    return shorten(toml_text(value), MAX_SHOWN_CHARS)
 
 
 def children(value: object) -> Iterator[tuple[str | int, object]]:

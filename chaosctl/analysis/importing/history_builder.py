@@ -356,7 +356,7 @@ def _is_valid_time(time: object) -> bool:
 
 
 def _is_nemesis(process: object) -> bool:
-    return isinstance(process, str) and process == NEMESIS
+    return process == NEMESIS
 
 
 def _anonymous_name(row: RawRow) -> str:

@@ -128,7 +128,9 @@ class ServicesScope(Scope):
                 'no service gets requests. Add workload.scenario, or operations.order = { post = "/orders/{id}" }.'
             )
             self.diagnostics.add(("system", "services"), problem, at_key=True)
-        _check_service_network(self)
+        _check_packet_settings(self)
+        _check_labels(self)
+        _check_client_links(self)
 
     def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
         self._reject_pattern_values(fault, path)
@@ -420,11 +422,7 @@ def _shared_placeholders(scope: Scope, service: ServiceTable) -> tuple[str, ...]
     return ("token", *addresses) if service.login else addresses
 
 
-def _check_service_network(scope: Scope) -> None:
-    """Check what `[network]` and `[[faults]]` demand of the network between services."""
-    _check_packet_settings(scope)
-    _check_labels(scope)
-    _check_client_links(scope)
+# What `[network]` and `[[faults]]` demand of services.
 
 
 def _check_stepwise(scope: Scope) -> None:
