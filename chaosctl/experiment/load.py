@@ -4,7 +4,7 @@ Loading has these steps:
 
 1. Parse the text, apply the `--set` overrides, and expand `[system.service]` or a Compose file to `[system.services]`.
 2. Read the user's Python files that the experiment names (own_code.py).
-3. Pick the `Scope` of the subject (validation/scope.py). Only that class knows what kind of system is tested.
+3. Pick the `Scope` of the subject (validation/scope.py). It has that subject's defaults and checks.
 4. Replace secrets by references, add the subject's defaults, and convert the bounds of thresholds to numbers.
 5. Build the tables (toml/tables.py), and check their options and then the tables against each other (validation/).
 6. Check each alternative value in `[swarm]`, and what else needs a valid experiment.

@@ -8,10 +8,10 @@ line:
 The result is ordinary TOML, which `--print` shows and which then runs like any other experiment. Most defaults are
 Maelstrom's, and docs/maelstrom-node.md lists the differences.
 
-A *nemesis* is Maelstrom's word for a kind of fault: pause,
-kill or partition. Maelstrom applies them at random. Here, each fault gets a fixed window, so that every kind happens at
-least once, and only the lengths are random. The time limit is divided into *slots* of equal length. Each slot is either
-the *window* of a fault or a *gap* in which the system can recover. With two faults:
+A *nemesis* is Maelstrom's word for a kind of fault: pause, kill or partition. Maelstrom applies them at random. Here,
+each fault gets a fixed window, so that every kind happens at least once, and only the lengths are random. The time
+limit is divided into *slots* of equal length. Each slot is either the *window* of a fault or a *gap* in which the
+system can recover. With two faults:
 
     | gap | window of A | gap | window of B | gap | window of A | gap | window of B |
     |---------------- round 1 --------------|---------------- round 2 --------------|

@@ -26,7 +26,7 @@ def place_pattern(system: SystemTable, pattern: Pattern) -> Placement:
 
 
 def place_services(experiment: Experiment) -> Placement:
-    """Return the placement in which each service is a role. The short form has no role, unless it has effects."""
+    """Return the placement in which each service is a role. The short form has no role, unless it has own requests."""
     system = experiment.system
     replicas = {service: tuple(nodes) for service, nodes in system.replicas().items()}
     serving_nodes = tuple(node for name in system.client_facing_services() for node in replicas.get(name, ()))

@@ -183,12 +183,8 @@ def with_owners(recording: Recording) -> Recording:
     A call that names no owner gets the last one that its process names. If no call of the whole history names an
     owner, each process is its own owner. What remains unknown is None.
 
-    A *fencing token* is a number that the lock hands out with each acquire, and that must grow from one holder to the
-    next.
-
-    The model `OwnerAwareMutex` expects every value as [owner, fencing token]. Histories name these in different ways:
-    in the request or only in the answer, and under different field names. Here one client process sends both
-    operations:
+    Histories name the owner and the fencing token in the request or only in the answer, and under different field
+    names. Here one process sends both operations:
 
         acquire    request null    answer {"client": "a", "fence": 7}    becomes ["a", 7]
         release    request null    answer null                           becomes ["a", null]

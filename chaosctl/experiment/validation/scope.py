@@ -1,7 +1,7 @@
 """What a subject allows in its file: its defaults, its keys, and the names of its nodes, roles, messages and events.
 
-The loader picks the subclass of `Scope` once, by the key of `[system]`, and gives it to every semantic check. So those
-checks never ask for the kind of subject. For a file with `pattern = "paxos"` and `nodes = 3`:
+The loader picks the subclass of `Scope` once, by the key of `[system]`, and gives it to every semantic check. Those
+checks ask it which names are valid. For a file with `pattern = "paxos"` and `nodes = 3`:
 
     scope.check_target("acceptor", path)    # Accepted: Paxos declares this role.
     scope.check_target("n7", path)          # Reports an unknown target.
