@@ -105,7 +105,7 @@ def _generate_definitions(models: list[type[BaseModel]]) -> tuple[dict[str, Sche
 
 
 def _add_valid_values(properties: dict[type[BaseModel], Schema], catalogue: Catalogue) -> None:
-    """Let editors offer the catalogue's names where the model accepts any string, and allow what the loader converts."""
+    """Let editors offer the catalogue's names where the model accepts any string, and allow what loading converts."""
     properties[ServiceTable]["files"] = {"type": "object", "additionalProperties": {"type": ["string", "object"]}}
     properties[SystemTable]["pattern"] = _name_or_file(catalogue.patterns)
     properties[WorkloadTable]["kind"] = _name_or_file(catalogue.workloads)
