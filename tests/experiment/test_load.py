@@ -183,8 +183,8 @@ def test_reversed_range_is_rejected():
 
 
 def test_list_of_durations_is_no_timeout(catalogue):
-    timeouts = Timeouts(load(VALID_EXPERIMENT, catalogue), catalogue.load_pattern("toy-election"))
-    assert timeouts.node_options == {"heartbeat": 0.02, "pauses": [1.0, 120.0]}
+    timeouts = Timeouts(load(MINIMAL_EXPERIMENT, catalogue), catalogue.load_pattern("toy-election"))
+    assert timeouts.seconds_by_option == {"heartbeat": 0.05}
 
 
 # Faults.
