@@ -4,7 +4,7 @@ Loading has these steps:
 
 1. Parse the text, apply the `--set` overrides, and expand `[system.service]` or a Compose file to `[system.services]`.
 2. Read the user's Python files that the experiment names (own_code.py).
-3. Pick the `Scope` of the subject (validation/scope.py). Only that class knows what kind of system is tested.
+3. Pick the `Scope` of the subject (validation/scope.py). It has that subject's defaults and checks.
 4. Replace secrets by references, add the subject's defaults, and convert the bounds of thresholds to numbers.
 5. Build the tables (toml/tables.py), and check their options and then the tables against each other (validation/).
 6. Check each alternative value in `[swarm]`, and what else needs a valid experiment.
@@ -87,17 +87,15 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     selection = scope_class.select(data, catalogue)
     option_names = {table: struct.__struct_fields__ for table, struct in selection.option_structs.items()}
     experiment = TableBuilder(catalogue, diagnostics, option_names, scope_class.system_table).build(Experiment, data)
-    converted_tables = _convert_options(experiment, selection, diagnostics)
+    experiment = _with_converted_options(experiment, selection, diagnostics).with_code(code)
     scope = scope_class(experiment, catalogue, diagnostics, selection)
-    scope.check_options(converted_tables)
     _check_semantics(scope)
     diagnostics.raise_if_any()
 
     # The remaining checks need an experiment that is valid so far.
     _check_swarm_values(experiment, text, catalogue, overrides, diagnostics)
     diagnostics.raise_if_any()
-    experiment = experiment.model_copy(update=converted_tables).with_code(code)
-    scope.check_finished(experiment)
+    scope.check_finished()
     diagnostics.raise_if_any()
 
     # On a slow network, the default timeout of clients grows.
@@ -186,14 +184,12 @@ def _check_swarm_values(
 # `[system.options]` and `[workload.options]`.
 
 
-def _convert_options(
-    experiment: Experiment, selection: Selection, diagnostics: Diagnostics
-) -> dict[str, TableWithOptions]:
-    """Return the tables "system" and "workload" with only their valid options, and with durations in seconds."""
+def _with_converted_options(experiment: Experiment, selection: Selection, diagnostics: Diagnostics) -> Experiment:
+    """Return the experiment with only its valid options, and with their durations and shares as numbers."""
     tables = {}
     for name, struct in selection.option_structs.items():
         table: TableWithOptions = getattr(experiment, name)
         valid_options = check_options(struct, table.options, (name, "options"), diagnostics)
         durations = duration_options(struct)  # type: ignore[arg-type]  # Every class is hashable.
         tables[name] = table.with_options(valid_options, durations & set(valid_options))
-    return tables
+    return experiment.model_copy(update=tables)

@@ -3,19 +3,22 @@
 The fixture `catalogue`, in `conftest.py`, has toy patterns and faults. `real_catalogue()` has the built-in ones.
 """
 
+from dataclasses import replace
+
 import pytest
 import tomli
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import MAX_DIAGNOSTICS
 from chaosctl.experiment.toml.parsing import MAX_FILE_BYTES
 from chaosctl.experiment.toml.positions import locate, path_text
 from chaosctl.experiment.values import toml_assignments, toml_text
 from chaosctl.runner.catalogue import catalogue as real_catalogue
 from chaosctl.support.errors import BadInput
-from tests.experiment.conftest import MINIMAL_EXPERIMENT
+from tests.experiment.conftest import MINIMAL_EXPERIMENT, Proposer
 
 MAX_FAULTS = 500
 
@@ -158,6 +161,7 @@ def test_errors_beyond_the_limit_are_only_counted(catalogue):
         pytest.param("raft", {"retry": "0s"}, {}, "system.options.retry", id="retries without a pause"),
         pytest.param("raft", {"snapshot": -1}, {}, "system.options.snapshot", id="negative count"),
         pytest.param("lease", {"drift": 1.0}, {}, "system.options.drift", id="drift of 100 %"),
+        pytest.param("two-phase-commit", {"backend": []}, {}, "system.options.backend", id="no backend"),
         pytest.param("quorum-register", {"w": 4}, {}, "system.options.w", id="quorum of 4 among 3 replicas"),
         pytest.param("raft", {}, {"options": {"keys": 0}}, "workload.options.keys", id="no keys"),
         pytest.param("raft", {}, {"options": {"reads": 2.0}}, "workload.options.reads", id="share above 1"),
@@ -176,6 +180,11 @@ def test_reversed_range_is_rejected():
     text = write_experiment("raft", system={"options": {"election_timeout_max": "1ms"}})
     with pytest.raises(BadInput, match="election_timeout_min must not be above election_timeout_max"):
         load(text, real_catalogue())
+
+
+def test_list_of_durations_is_no_timeout(catalogue):
+    timeouts = Timeouts(load(MINIMAL_EXPERIMENT, catalogue), catalogue.load_pattern("toy-election"))
+    assert timeouts.seconds_by_option == {"heartbeat": 0.05}
 
 
 # Faults.
@@ -203,6 +212,12 @@ def test_target_may_be_the_leader_a_node_a_role_or_a_choice(pattern, target, cat
 def test_target_that_does_not_exist_is_rejected(pattern, target, catalogue):
     text = write_experiment(pattern, faults=[{"kind": "crash", "target": target}])
     assert find_error_paths(text, catalogue) == ["faults[0].target"]
+
+
+def test_leader_is_a_keyword_even_if_a_role_has_that_name(catalogue):
+    pattern = replace(catalogue.load_pattern("toy-consensus"), roles={"leader": Proposer})
+    text = write_experiment("toy-consensus", faults=[{"kind": "crash", "target": "leader"}])
+    assert find_error_paths(text, replace(catalogue, load_pattern=lambda _name: pattern)) == ["faults[0].target"]
 
 
 def test_unknown_event_gets_a_hint():

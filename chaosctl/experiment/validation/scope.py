@@ -1,7 +1,7 @@
 """What a subject allows in its file: its defaults, its keys, and the names of its nodes, roles, messages and events.
 
-The loader picks the subclass of `Scope` once, by the key of `[system]`, and gives it to every semantic check. So those
-checks never ask for the kind of subject. For a file with `pattern = "paxos"` and `nodes = 3`:
+The loader picks the subclass of `Scope` once, by the key of `[system]`, and gives it to every semantic check. Those
+checks ask it which names are valid. For a file with `pattern = "paxos"` and `nodes = 3`:
 
     scope.check_target("acceptor", path)    # Accepted: Paxos declares this role.
     scope.check_target("n7", path)          # Reports an unknown target.
@@ -17,15 +17,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import (
-    POWER_CUT,
-    Experiment,
-    FaultTable,
-    SystemTable,
-    TableWithOptions,
-    is_client,
-    means_clients,
-)
+from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable, SystemTable, is_client, means_clients
 from chaosctl.experiment.service import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -127,9 +119,6 @@ class Scope:
         workload = selected_name(data, "workload", "kind", catalogue.workloads)
         return Selection(workload, {"workload": catalogue.workload_options(workload)} if workload else {})
 
-    def check_options(self, tables: Mapping[str, TableWithOptions]) -> None:
-        """Check the options of "system" and "workload" against each other. `tables` have only the valid ones."""
-
     def check_subject(self) -> None:
         """Check what only this kind of subject demands of the file."""
 
@@ -140,8 +129,8 @@ class Scope:
         if getattr(fault, "disk", None) == POWER_CUT:
             self.diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
 
-    def check_finished(self, experiment: Experiment) -> None:
-        """Check what needs an otherwise valid experiment, with its options in seconds."""
+    def check_finished(self) -> None:
+        """Check what needs an otherwise valid experiment."""
 
     def _reject_pattern_values(self, fault: FaultTable, path: KeyPath) -> None:
         if key := fault.pattern_only_key():
@@ -186,7 +175,7 @@ class Scope:
             return
         if word in GENERIC_TARGETS or (may_be_rest and word == "rest"):
             return
-        if self._means_leader(word):
+        if word in LEADER_TARGETS:
             self._check_leader(word, path)
         elif word == "rest":
             self.diagnostics.add(path, '"rest" is only valid in `groups`.')
@@ -209,7 +198,7 @@ class Scope:
         """Accept a sender or receiver of messages: a node, a client, a role or one of MAELSTROM_SERVICES."""
         if word in (*MAELSTROM_SERVICES, "clients") or (may_be_leader_or_all and word == "all"):
             return
-        if may_be_leader_or_all and self._means_leader(word):
+        if may_be_leader_or_all and word in LEADER_TARGETS:
             self._check_leader(word, path)
         elif is_client(word):
             self._check_client(word, path)
@@ -244,10 +233,6 @@ class Scope:
         """Accept an operation of the workload."""
         if self.operations is not None and word not in self.operations:
             self.diagnostics.add(path, unknown_name_text("operation", word, self.operations))
-
-    def _means_leader(self, word: str) -> bool:
-        """Return whether a word means the elected leader. A role of the same name takes precedence."""
-        return word in LEADER_TARGETS and word not in (self.roles or ())
 
     def _check_declared(self, word: str, path: KeyPath, noun: str, names: Sequence[str]) -> None:
         """Accept one of `names`, or any word if the system declares none."""

@@ -128,7 +128,9 @@ class ServicesScope(Scope):
                 'no service gets requests. Add workload.scenario, or operations.order = { post = "/orders/{id}" }.'
             )
             self.diagnostics.add(("system", "services"), problem, at_key=True)
-        _check_service_network(self)
+        _check_packet_settings(self)
+        _check_labels(self)
+        _check_client_links(self)
 
     def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
         self._reject_pattern_values(fault, path)
@@ -197,10 +199,12 @@ def _check_fits_other_services(scope: Scope, service: ServiceTable, path: KeyPat
 
 def _check_after(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     programs = [name for name, table in scope.experiment.system.services.items() if table.ready]
-    if service.after is not None and not service.once:
+    if service.after is None:
+        return
+    if not service.once:
         scope.diagnostics.add(path, "needs once = true.", at_key=True)
-    elif service.after not in (None, *programs):
-        scope.diagnostics.add(path, f"must be a program with `ready`. Valid: {join_names(programs)}.")
+    elif service.after not in programs:
+        scope.diagnostics.add(path, f"must be a program with `ready`.{suggestion(service.after, programs)}")
 
 
 def _check_container(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
@@ -418,11 +422,7 @@ def _shared_placeholders(scope: Scope, service: ServiceTable) -> tuple[str, ...]
     return ("token", *addresses) if service.login else addresses
 
 
-def _check_service_network(scope: Scope) -> None:
-    """Check what `[network]` and `[[faults]]` demand of the network between services."""
-    _check_packet_settings(scope)
-    _check_labels(scope)
-    _check_client_links(scope)
+# What `[network]` and `[[faults]]` demand of services.
 
 
 def _check_stepwise(scope: Scope) -> None:
