@@ -15,7 +15,7 @@ For example, after "a" and then "b" were enqueued and acknowledged, one client d
 import re
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple
 
@@ -61,6 +61,8 @@ class TotalQueue:
             return _report_invented(tally.invented[0])
         if tally.lossy_queues:
             return _report_lost(tally)
+        if tally.lost_initial:
+            return violated(f"{value_text(tally.lost_initial[0])} was in the queue at the start, and never came out.")
         if self.requires_once_in_order and tally.duplicates:
             return _report_duplicated(tally.duplicates[0])
         if self.requires_once_in_order and tally.reorderings:
@@ -153,9 +155,11 @@ class _Tally:
         queues_by_key = _queue_histories(recording, model)
         self.queues = list(queues_by_key.values())
         self.invented: list[Call] = []
+        self.lost_initial: list[Hashable] = []
         for key, queue in queues_by_key.items():
             initial = hashable(recording.info.initial_value(key) or [])
             self.invented += _find_invented(queue, initial=set(initial))
+            self.lost_initial += _find_lost_initial(queue, initial)
 
         self.duplicates = [dequeues for queue in self.queues for dequeues in _find_duplicates(queue)]
         self.reorderings = [reordering for queue in self.queues for reordering in _find_reorderings(queue)]
@@ -257,6 +261,14 @@ def _find_invented(queue: _QueueHistory, initial: set[Hashable]) -> Iterator[Cal
         enqueues = (call for call in queue.sent.get(message, ()) if call.outcome != "fail")
         if message not in initial and not any(call.invoked.index < first_dequeue.last.index for call in enqueues):
             yield first_dequeue
+
+
+def _find_lost_initial(queue: _QueueHistory, initial: Iterable[Hashable]) -> list[Hashable]:
+    """Return the initial messages that an empty queue never gave out, unless unanswered dequeues may have them."""
+    if not queue.empty_dequeues or queue.has_unanswered_drain:
+        return []
+    missing = [message for message in initial if message not in queue.received]
+    return missing if len(missing) + len(queue.missing_from_empty_queue) > queue.unanswered_dequeue_count else []
 
 
 def _find_reorderings(queue: _QueueHistory) -> list[_Reordering]:

@@ -54,10 +54,15 @@ class SetFull:
     def judge(self, recording: Recording) -> CheckResult:
         adds = [call for call in calls_of(recording) if call.invoked.f in ADD_OPERATIONS]
         reads = successful_calls(recording, "read")
-        if violation := _find_invalid_read(adds, reads, recording.info.initial or []):
+        initial = recording.info.initial or []
+        if violation := _find_invalid_read(adds, reads, initial):
             return violation
 
         finals = final_reads_of(recording, adds, reads)
+        for read in finals:
+            if lost := sorted(map(_element_text, _elements_of(initial) - _elements_of(read.result))):
+                return _report_invalid_read(read, f"lacks {lost[0]} in its final read, but it was there at the start.")
+
         unread = unread_nodes(recording, finals)
         if not any(call.outcome == "ok" for call in adds):
             return too_few_operations(recording, "No added element was acknowledged.")
