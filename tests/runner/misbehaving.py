@@ -23,6 +23,7 @@ MALFORMED_LINES = (
     b"[1, 2]",
     b'{"src": "n1", "dest": "c1"}',
     b"\xff\xfe",
+    b'{"src": "\xff", "dest": 7}',
     b'{"src": "n1", "dest": "c1", "body": 7}',
 )
 

@@ -142,6 +142,8 @@ class Router:
 
     def route_node_line(self, node: str, line: bytes) -> None:
         """Route a line from a node's stdout. An invalid line is recorded as a problem of the node."""
+        if self._distrusts_lines and not line.isascii():
+            line = line.decode(errors="replace").encode()  # Nothing after this has to expect bytes that are no UTF-8.
         if self._distrusts_lines and _is_too_deep(line):
             self._report_bad_line(
                 node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep"
