@@ -80,7 +80,7 @@ class FreeLockGranted:
                     why = f"{node} refused {_owner(call)}, but no client held the lock after {_owner(holder)}."
                     return violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
             busy_until_ns = max(busy_until_ns, _may_block_until_ns(call, released_ns))
-        return passed("Each refused request met another owner.", refused=refusal_count)
+        return passed("No request was refused while the lock was certainly free.", refused=refusal_count)
 
 
 class FencingTokens:

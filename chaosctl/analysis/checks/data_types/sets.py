@@ -178,8 +178,8 @@ class _FinalReadComparison:
         elif acknowledged:
             subject = count_text(len(acknowledged), f"acknowledged {noun}")
         else:
-            subject = f"No acknowledged {noun}"
-        verb = "are" if len(acknowledged) > 1 else "is"
+            subject = f"{count_text(len(lost), noun)} that a read had shown"
+        verb = "are" if len(acknowledged or lost) > 1 else "is"
         finding = violated(f"{subject} {verb} missing from final reads. {why}", *evidence, **counts)
         return overdue_in_final_read(self.recording, finals_without_it[-1], self.required_since_ns[example], finding)
 

@@ -29,8 +29,8 @@ from chaosctl.patterns.applications.leader_workers.options import LeaderWorkersO
 class Worker(Role[LeaderWorkersOptions]):
     """Does the tasks that the newest leader assigns, and keeps each result until that leader releases it.
 
-    A result is on disk before it is reported. A task may run twice, after a crash or a timeout. The leader decides
-    which run counts.
+    It syncs a result, so that it can repeat it after a crash. A task may run twice, after a crash or a timeout. The
+    leader decides which run counts.
     """
 
     async def start(self) -> None:

@@ -223,7 +223,8 @@ class Exchange(msgspec.Struct, frozen=True):
         """
         if self.request.is_success(self.document, self.values):
             return
-        why = f"{self.summary} does not match `success`"
+        keys = [f"`{key}`" for key in ("success", "same") if getattr(self.request, key) not in (None, [], ())]
+        why = f"{self.summary} does not match {' and '.join(keys)}"
         has_paths = isinstance(self.request.success, dict) or bool(self.request.same)
         has_other_shape = has_paths and not isinstance(self.document, dict | list)
         if self.document is None or has_other_shape:
