@@ -1,4 +1,4 @@
-"""Fills in `${NAME}` where chaosctl itself must understand the value, as in `folder = "${APP}"` or a duration.
+"""Fills in `${NAME}` in *plain* texts, which chaosctl itself must understand, such as a folder or a duration.
 
 All other texts of a file with services go to a program or a server, and may hold secrets. They keep their references
 until the process that needs the value calls `masking.expand`, so that results never have it (credentials.py).
@@ -6,11 +6,11 @@ until the process that needs the value calls `masking.expand`, so that results n
 
 import os
 import re
+from collections.abc import Collection, Iterator
 from pathlib import PurePath
 from typing import Any
 
 from chaosctl.experiment.credentials import tables_with_secrets
-from chaosctl.experiment.service import service_tables
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -18,8 +18,11 @@ from chaosctl.experiment.values import TomlTable, children
 from chaosctl.support.masking import REFERENCE
 from chaosctl.support.user_code import is_user_file
 
-PLAIN_KEYS = ("folder", "kind", "ca_file", "start_timeout", "network", "after", "service", "times", "timeout")
-"""The keys of a service, a query and the workload that hold no secret."""
+PLAIN_KEYS = (
+    *("folder", "kind", "ca_file", "start_timeout", "network", "after", "service", "times", "timeout"),
+    *("at", "duration", "every"),
+)
+"""The keys of a service, a query, the workload and a fault that hold no secret."""
 
 COMMAND_KEYS = ("start", "scenario")
 
@@ -27,26 +30,13 @@ SCRIPT_SUFFIXES = (".py", ".js", ".rb", ".pl", ".sh")
 
 
 def fill_plain_variables(data: TomlTable, diagnostics: Diagnostics) -> None:
-    """Replace these references in a parsed file, in place. Raises BadInput if a variable is not set."""
+    """Replace the references in the plain texts of a parsed file, in place. Raises BadInput if one is not set."""
     system = data.get("system")
     if not isinstance(system, dict) or not ("services" in system or "compose" in system):
         return
-    secret_tables = tables_with_secrets(data)
-    services = list(service_tables(system).values())
-
-    def fill(parent: Any, path: KeyPath, *, is_secret: bool) -> None:
-        is_secret |= any(parent is table for table in secret_tables)
-        is_query = path[:1] == ("expect",) and len(path) == len(("expect", "effects", "name"))
-        has_settings = is_query or path == ("workload",) or any(parent is service for service in services)
-        for key, value in list(children(parent)):
-            is_plain = not is_secret or (has_settings and _is_plain(parent, key)) or _names_program(path, key, value)
-            if not isinstance(value, str):
-                fill(value, (*path, key), is_secret=not is_plain)
-            elif is_plain and key != "description":
-                parent[key] = _filled(value, (*path, key), diagnostics)
-
     earlier_error_count = len(diagnostics)
-    fill(data, (), is_secret=False)
+    for parent, path in list(_plain_texts(data, (), tables_with_secrets(data))):
+        parent[path[-1]] = _filled(parent[path[-1]], path, diagnostics)
     if len(diagnostics) > earlier_error_count:  # A text such as "${TIMEOUT}" would cause further errors.
         diagnostics.raise_if_any()
 
@@ -57,9 +47,26 @@ def unset_variable_text(name: str) -> str:
     return f"the environment variable {name} is not set. {advice}"
 
 
-def _is_plain(table: TomlTable, key: str | int) -> bool:
-    # The options of the user's own description may be secrets. Those of a built-in server are choices.
-    return key in PLAIN_KEYS or (key == "options" and not is_user_file(table.get("kind")))
+def _plain_texts(
+    parent: Any, path: KeyPath, secret_tables: Collection[object], *, is_secret: bool = False
+) -> Iterator[tuple[Any, KeyPath]]:
+    """Yield the path of each plain text below `parent`, with the table or list that holds it."""
+    is_secret |= any(parent is table for table in secret_tables)
+    for key, value in children(parent):
+        is_plain = not is_secret or _is_setting(parent, path, key) or _names_program(path, key, value)
+        if not isinstance(value, str):
+            yield from _plain_texts(value, (*path, key), secret_tables, is_secret=not is_plain)
+        elif is_plain and key != "description":  # That is prose, which may mention a variable.
+            yield parent, (*path, key)
+
+
+def _is_setting(table: TomlTable, path: KeyPath, key: str | int) -> bool:
+    """Return whether chaosctl itself reads this key of a table that may hold secrets."""
+    match path:
+        case ("system", "services", _) | ("workload",) | ("expect", _, _) | ("faults", _):
+            # The options of the user's own description may be secrets. Those of a built-in server are choices.
+            return key in PLAIN_KEYS or (key == "options" and not is_user_file(table.get("kind")))
+    return False
 
 
 def _names_program(path: KeyPath, index: str | int, word: object) -> bool:

@@ -252,3 +252,10 @@ def test_the_default_plan_says_that_it_does_not_split_a_cluster():
     assert left_out("system.services.api.replicas=3") == []
     peers = 'system.services.api.environment.PEERS="{peers:8080}"'
     assert left_out("system.services.api.replicas=3", peers) == ["faults between the replicas of api"]
+
+
+def test_a_command_fault_takes_its_times_from_variables_but_keeps_its_words(monkeypatch):
+    monkeypatch.setenv("LENGTH", "2s")
+    fault = '{ kind = "command", at = "1s", duration = "${LENGTH}", start = ["echo", "${LENGTH}"], end = ["true"] }'
+    (loaded,) = load_file(SHOP, catalogue(), [f"faults=[{fault}]"]).faults
+    assert (loaded.duration.high, loaded.start) == (2, ["echo", "${LENGTH}"])
