@@ -13,6 +13,7 @@ import tomli
 
 from chaosctl.analysis.checks import CHECKS, CHECKS_BY_PATTERN, describe_check
 from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.cli.topics import TOPICS
 from chaosctl.experiment import library
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.suggestions import unknown_name_text
@@ -227,7 +228,7 @@ def _metric_entry(name: str) -> MetricEntry:
 def _experiment_entry(name: str) -> ExperimentEntry:
     """Describe a built-in experiment without validating its file."""
     data = _read_experiment(name)
-    topics = "".join(f"{topic.term}: " for topic in library.TOPICS if name.startswith(topic.prefix))
+    topics = "".join(f"{topic.term}: " for topic in TOPICS if name.startswith(topic.prefix))
     return ExperimentEntry(
         name=name,
         text=topics + data.get("description", ""),

@@ -21,6 +21,7 @@ import typer
 from chaosctl.analysis.checks import CHECKS
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.output import print_json
+from chaosctl.cli.topics import TOPICS, experiments_for_term
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.faults import FAULTS
@@ -118,7 +119,7 @@ def _search_experiments(phrase: str, experiments: list["Entry"]) -> list["Entry"
     kinds = [kind.value for kind in Kind]
     if f"{phrase}s" in kinds:  # Many descriptions have the word "fault", but the user wants the list of faults.
         raise BadInput(unknown_name_text("kind", phrase, kinds))
-    named = library.experiments_for_term(phrase)
+    named = experiments_for_term(phrase)
     words = _padded_words(phrase)  # Only Latin letters and digits, such as "base" of "BASE理论".
     searches_text = bool(words.strip()) and (phrase.isascii() or not named)
     matches = [
@@ -127,7 +128,7 @@ def _search_experiments(phrase: str, experiments: list["Entry"]) -> list["Entry"
         if entry.name in named or (searches_text and words in _padded_words(f"{entry.name} {entry.text}"))
     ]
     if not matches:
-        closest = nearest_name(phrase, [*kinds, *(topic.term for topic in library.TOPICS)])
+        closest = nearest_name(phrase, [*kinds, *(topic.term for topic in TOPICS)])
         hint = f'Did you mean "{closest}"?' if closest else f"You can list {', '.join(kinds)}."
         raise BadInput(f'No experiment mentions "{phrase}". {hint}')
     return matches
@@ -143,7 +144,7 @@ def _overview() -> list[str]:
     groups = patterns_by_group()
     lines = [
         _overview_row(Kind.EXPERIMENTS, library.experiment_names(), f"Start with {FIRST_EXPERIMENT}, or with a topic:"),
-        *(f"  {topic.term:<21}{topic.starting_experiment}" for topic in library.TOPICS),
+        *(f"  {topic.term:<21}{topic.starting_experiment}" for topic in TOPICS),
         _overview_row(Kind.PATTERNS, list(chain(*groups.values())), "Built-in systems under test:"),
     ]
     for group, names in groups.items():

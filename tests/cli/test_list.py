@@ -10,6 +10,7 @@ import typer
 from typer.testing import CliRunner
 
 from chaosctl.cli.listing import list_
+from chaosctl.cli.topics import SEARCH_TERMS
 from chaosctl.experiment import library
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import ExitCode
@@ -164,5 +165,5 @@ def test_search_knows_chinese_terms(term, wanted, unwanted):
 
 def test_every_search_term_names_existing_experiments():
     names = library.experiment_names()
-    prefixes = {prefix for prefixes in library.SEARCH_TERMS.values() for prefix in prefixes}
+    prefixes = {prefix for prefixes in SEARCH_TERMS.values() for prefix in prefixes}
     assert [prefix for prefix in prefixes if not any(name.startswith(prefix) for name in names)] == []

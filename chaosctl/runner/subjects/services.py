@@ -78,12 +78,12 @@ class ServicesSubject(Subject):
     # How it runs. That needs Linux, unlike validating a file or checking a recorded run.
 
     def node_program(self) -> NodeProgram:
-        from chaosctl.runner.subjects.service_deployment import adapter_program  # noqa: PLC0415 - needs Linux.
+        from chaosctl.runner.subjects.service_setup import adapter_program  # noqa: PLC0415 - needs Linux.
 
         return adapter_program()
 
     def install(self, data_directory: Callable[[str], str], seed: int) -> AbstractContextManager[Deploy]:
-        from chaosctl.runner.subjects.service_deployment import install_services  # noqa: PLC0415 - needs Linux.
+        from chaosctl.runner.subjects.service_setup import install_services  # noqa: PLC0415 - needs Linux.
 
         return install_services(self.experiment, self.system_class, data_directory, seed)
 

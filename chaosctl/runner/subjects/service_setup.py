@@ -1,0 +1,100 @@
+"""Prepares this machine for services, before the first node starts: their disks, their network and their adapters.
+
+The file also chooses the deployment and its driver:
+
+    the file has          deployment              driver
+    neither of these      ServiceDeployment       Timed
+    stepwise              ServiceDeployment       Steps
+    requests of its own   OwnRequestsDeployment   Trials if it has trials, and otherwise as above
+"""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+from chaosctl.experiment.model import POWER_CUT, Experiment
+from chaosctl.experiment.service import transport_of
+from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.subjects.deployment import Deploy
+from chaosctl.runner.subjects.own_requests_deployment import OwnRequestsDeployment
+from chaosctl.runner.subjects.service_deployment import ServiceDeployment
+from chaosctl.services.adapter.adapter import adapter_command
+from chaosctl.services.adapter.instructions import port_numbers, write_instructions
+from chaosctl.services.containers.project import Containers
+from chaosctl.services.containers.proxy import ContainerProxy
+from chaosctl.services.linux.packets import PacketNetwork
+from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
+from chaosctl.services.linux.small_disk import enter_mount_namespace
+from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.servers.system import System
+from chaosctl.support.errors import MissingRequirement
+
+
+def adapter_program() -> NodeProgram:
+    return NodeProgram(
+        adapter_command(),
+        queues_early_messages=False,
+        start_goal="it was ready",
+        explains_its_exit=True,
+        has_detached_children=True,
+        pauses_only_children=True,
+        cut_power=cut_power,
+    )
+
+
+@contextmanager
+def install_services(
+    experiment: Experiment, system_class: type[System], data_directory: Callable[[str], str], seed: int
+) -> Iterator[Deploy]:
+    """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
+    data_folders = {node: Path(data_directory(node)) for node in experiment.system.node_names()}
+    deployment_class = OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
+    with (
+        _mount_disks(experiment, list(data_folders.values())) as why_not,
+        _make_carrier(experiment, system_class, seed, data_folders) as carrier,
+    ):
+        write_instructions(experiment, carrier, data_folders)
+        yield partial(deployment_class, carrier=carrier, why_no_power_cut=why_not)
+
+
+def _make_carrier(
+    experiment: Experiment, system_class: type[System], seed: int, data_folders: dict[str, Path]
+) -> TcpProxy | PacketNetwork:
+    """Return what passes the traffic between the nodes, as the services' `network` says."""
+    system = experiment.system
+    nodes = tuple(system.node_names())
+    ports = port_numbers(system)
+    if system.compose:
+        # The project's folder may have the results in it, and a container may get a copy of that folder.
+        results_folders = [folder for folder in data_folders[nodes[0]].resolve().parents if folder.name == "results"]
+        return ContainerProxy(system, ports, Containers(system, results_folders))
+    if transport_of(experiment) == "packets":
+        return PacketNetwork(nodes, ports, experiment.network, seed)
+    # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
+    is_private = system_class.is_private and any(service.kind for service in system.services.values())
+    return TcpProxy(nodes, ports, is_private=is_private)
+
+
+@contextmanager
+def _mount_disks(experiment: Experiment, data_folders: list[Path]) -> Iterator[str]:
+    """Mount disks that can lose power, if a fault needs them, and yield "".
+
+    Raises MissingRequirement if this machine cannot. A stepwise run can skip the power cut, so it gets the reason
+    instead.
+    """
+    if not any(getattr(fault, "disk", None) == POWER_CUT for fault in experiment.faults):
+        yield ""
+        return
+
+    with ExitStack() as stack:
+        why_not = enter_mount_namespace() if os.geteuid() == 0 else ""
+        if not why_not:
+            try:
+                stack.enter_context(mount_power_cut_disks(data_folders))
+            except MissingRequirement as missing:
+                why_not = str(missing)
+        if why_not and not experiment.stepwise:
+            raise MissingRequirement(why_not)
+        yield why_not
