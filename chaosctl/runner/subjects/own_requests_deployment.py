@@ -123,7 +123,7 @@ class OwnRequestsDeployment(ServiceDeployment):
             self._nursery,
             hang_ns=parts.recovery_timeout_ns,
         )
-        # A scenario may expect an error. So `copies` tells `health` which outcomes count.
+        # `health` cannot probe a single request of a scenario, so it hears only of whole copies.
         parts.clients.on_outcome.remove(self.health.saw_outcome)
         parts.clients.on_outcome.append(copies.saw_outcome)
         parts.clients.delegate = copies
