@@ -5,6 +5,7 @@ planted_notes.py explains its bugs. test_explore_application.py explains the res
 
 import json
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -13,7 +14,8 @@ import pytest
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
 from tests.services.test_application import EXAMPLES, with_program
-from tests.services.test_explore_application import explore, run_chaosctl
+from tests.services.test_explore_application import CHAOSCTL, explore, run_chaosctl
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 
@@ -65,6 +67,33 @@ def test_the_last_seat_is_sold_twice_and_the_report_shows_the_race():
     assert "tickets gained 2 rows. One after the other, it gains 1 row." in finding["title"]
     report = run_chaosctl("report").stdout
     assert all(text in report for text in ("first", "second", "(held)", f'"{finding["cause"]}" = "WHY"'))
+
+
+HANGS_AT_A_POST = """
+import http.server, sys, time
+class Handler(http.server.SimpleHTTPRequestHandler):
+    def do_POST(self): time.sleep(600)
+http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+
+
+def test_a_request_that_is_under_way_at_a_kill_does_not_stay_in_the_results():
+    Path("api.py").write_text(HANGS_AT_A_POST)
+    Path("scenario.py").write_text("import sys, urllib.request; urllib.request.urlopen(sys.argv[1], b'a secret')")
+    python = json.dumps(sys.executable)
+    Path("hang.toml").write_text(f"""name = "hang"
+        workload = {{ scenario = [{python}, "scenario.py", "{{url}}"], timeout = "5m" }}
+        system.services.api = {{ start = [{python}, "api.py", "{{port:80}}"], ready = "http://{{listen:80}}/" }}""")
+
+    def files_with_the_request():
+        return list(Path("results").glob("*/*/nodes/api/request-*"))
+
+    with subprocess.Popen([*CHAOSCTL, "explore", "hang.toml"]) as process:
+        try:
+            wait_until(files_with_the_request)
+        finally:
+            process.kill()
+    wait_until(lambda: not files_with_the_request())
 
 
 @pytest.mark.conformance

@@ -9,6 +9,7 @@ import trio
 from chaosctl.analysis.history.records import Operation
 from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.runtimes.supervisor import REQUEST_FILE_PREFIX
 from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation
@@ -56,7 +57,8 @@ class Relay:
             row = await self.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
             return Answer("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
 
-        file = self._members.data_directory(node).with_name(f"request-{next(self._file_numbers)}").absolute()
+        name = f"{REQUEST_FILE_PREFIX}{next(self._file_numbers)}"
+        file = self._members.data_directory(node).with_name(name).absolute()
         response_file = file.with_suffix(".response")
         file.write_bytes(msgspec.msgpack.encode(request.http))
         try:

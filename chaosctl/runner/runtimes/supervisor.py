@@ -32,6 +32,9 @@ SUPERVISOR_PROGRAM = (
 )
 """Uses the runner's import path. `python -m` would search the user's folder first, which may contain a `random.py`."""
 
+REQUEST_FILE_PREFIX = "request-"
+"""Such files in a node's folder pass a scenario's request and its response, with their secrets, while it lasts."""
+
 EXIT_TIMEOUT_S = 10.0
 """Cleaning up normally takes milliseconds. A supervisor that needs longer than this is killed."""
 
@@ -75,11 +78,13 @@ class Supervisor:
 
 
 def remove_data(run: Path, nodes: Collection[str]) -> None:
-    """Delete the data of stopped servers from a run's folder, and keep their logs.
+    """Delete the data of stopped servers and unfinished requests from a run's folder, and keep the logs.
 
     `nodes` names the nodes that are servers themselves, such as etcd, which reserves 120 MB per node. Both the runner
     and the supervisor call this, because either of them may be killed.
     """
+    for file in list(run.glob(f"nodes/*/{REQUEST_FILE_PREFIX}*")):
+        file.unlink(missing_ok=True)
     folders = list(run.glob("servers/*/data"))
     folders += [run / "nodes" / node / "data" for node in nodes]
     for folder in folders:
