@@ -106,8 +106,11 @@ def test_a_race_has_a_lifeline_per_request_and_folds_the_reads_that_do_not_matte
     run.fault(120, 121, "delay", details={"race": "twice"})
     run.message(190, "", "", "delivered", id=run.messages[-1].id, faults=[0])
     run.message(150, "api", "db", type="UPDATE stock", connection=2, exchange=1)
+    run.message(185, "api", "db", type="COMMIT", commits=True, connection=2, exchange=1)
+    second_messages = [row.id for row in run.messages[-2:]]
+    run.message(195, "api", "db", type="COMMIT", commits=True, connection=1, exchange=1)
     symptom = {"kind": "race", "title": "", "subjects": ["stock"]}
-    add_trial(run, run.messages, second_messages=[run.messages[-1].id], symptom=symptom)
+    add_trial(run, run.messages, second_messages=second_messages, symptom=symptom)
 
     steps = [row.step for row in diagram_of_request(trial_flow(run.recording, 0)).rows()]
     assert [f"{step.senders[0]}: {step.text}" for step in steps] == [
@@ -116,6 +119,8 @@ def test_a_race_has_a_lifeline_per_request_and_folds_the_reads_that_do_not_matte
         "first: SELECT stock",
         "first: UPDATE stock (held)",
         "second: UPDATE stock",
+        "second: COMMIT",
+        "first: COMMIT",
     ]
 
 

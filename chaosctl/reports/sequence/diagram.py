@@ -286,6 +286,8 @@ def _joined_notes(row: Note, step: Note) -> Note | None:
 def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
     if (row.label, row.remark) != (step.label, step.remark):
         return None
+    if not row.topic and row.senders != step.senders:
+        return None  # No equal answers of nodes. If two requests race, their order is what the diagram must show.
     row = replace(row, rank=min(row.rank, step.rank))
     if row.senders == step.senders and step.receivers[0] not in row.receivers:
         return replace(row, receivers=row.receivers + step.receivers, lost=row.lost | step.lost)

@@ -233,7 +233,7 @@ def _changes_of(database: _Database, prefix: str) -> dict[Measure, float | str]:
 
     changes: dict[Measure, float | str] = {measure: round(number, 6) for measure, number in numbers.items()}
     for measure, counts in values.items():
-        texts = [text if count == 1 else f"{text} in {count} {plural(count, 'row')}" for text, count in counts.items()]
+        texts = [f"{text} in {count} {plural(count, 'row')}" for text, count in counts.items()]
         changes[measure] = shorten(mask(" and ".join(sorted(texts))), MAX_VALUES_CHARS)
     return changes
 
