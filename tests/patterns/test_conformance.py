@@ -1,7 +1,7 @@
 """Every experiment ends as its file expects, in both runtimes.
 
-CI simulates one experiment per pattern, and runs a sample on processes. `make conformance`
-simulates the rest, and runs all of them on processes. In `make test`, the golden transcripts cover each pattern.
+CI runs a sample in each runtime, and `make conformance` all. In CI, the golden transcripts, the mutants and
+tests/search/test_soak.py cover each pattern.
 """
 
 import tomllib
@@ -11,8 +11,6 @@ import pytest
 from chaosctl.experiment import library
 from tests.conftest import EXPERIMENTS, IS_FULL, text_of
 from tests.services.backends.conftest import need
-
-BUILT_IN = set(library.experiment_names())
 
 SAMPLE = [
     "paxos/minority-partition",
@@ -27,8 +25,7 @@ SAMPLE = [
 SLOWDOWN = 4
 """Tests side by side disturb each other. If chaosctl chose, it would repeat most runs ever more slowly."""
 
-HEAVY = {"leader-workers/bottleneck", "eventual/counter-partition"}
-"""These take many seconds each, and lighter experiments cover their patterns in CI."""
+IN_CI = [name for name in library.experiment_names() if library.is_starting_point(name)][::3]
 
 
 def runtimes_of(name: str) -> list[str]:
@@ -37,9 +34,8 @@ def runtimes_of(name: str) -> list[str]:
     return expect.get("runtimes", ["processes", "simulation"])
 
 
-def _marks(name: str) -> list[pytest.MarkDecorator]:
-    is_sampled = name in BUILT_IN - HEAVY and library.is_starting_point(name)
-    return [pytest.mark.thorough if is_sampled else pytest.mark.conformance]
+def _marks(name: str) -> pytest.MarkDecorator:
+    return pytest.mark.thorough if name in IN_CI else pytest.mark.conformance
 
 
 @pytest.mark.parametrize(

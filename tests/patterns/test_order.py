@@ -47,7 +47,7 @@ def test_goods_and_money_are_conserved(pattern, simulate):
     assert {len(event["participants"]) for event in (*run.events("began"), *commits)} == {3}
 
 
-@pytest.mark.parametrize("pattern", PATTERNS)
+@pytest.mark.parametrize("pattern", every_third(PATTERNS))
 @pytest.mark.parametrize("seed", every_third(range(1, 4)))
 def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
     run = simulate(f"{pattern}/order-crash", seed=seed, overrides=LOSSY_NETWORK)
