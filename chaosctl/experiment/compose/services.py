@@ -149,7 +149,7 @@ def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterato
 def _has_sockets(mount: Mount) -> bool:
     """Even a read-only mount lets a container use a socket, such as the engine's or that of a database in /tmp."""
     source = mount.source
-    is_in_run = source.is_relative_to("/run") and not source.is_relative_to("/run/media")  # There are USB disks.
+    is_in_run = source.is_relative_to("/run") and not source.is_relative_to("/run/media")  # USB disks are there.
     if is_in_run or Path("/run").is_relative_to(source) or source.suffix == ".sock" or source.is_socket():
         return True
     # A writable folder is copied, without its sockets.

@@ -287,7 +287,7 @@ def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
     if (row.label, row.remark) != (step.label, step.remark):
         return None
     if not row.topic and row.senders != step.senders:
-        return None  # No equal answers of nodes. If two requests race, their order is what the diagram must show.
+        return None  # The arrows of a request have no topic. If two requests race, the diagram must keep their order.
     row = replace(row, rank=min(row.rank, step.rank))
     if row.senders == step.senders and step.receivers[0] not in row.receivers:
         return replace(row, receivers=row.receivers + step.receivers, lost=row.lost | step.lost)

@@ -33,7 +33,7 @@ SUPERVISOR_PROGRAM = (
 """Uses the runner's import path. `python -m` would search the user's folder first, which may contain a `random.py`."""
 
 REQUEST_FILE_PREFIX = "request-"
-"""Such files in a node's folder pass a scenario's request and its response, with their secrets, while it lasts."""
+"""Names the files that hold a scenario's request and its response while it is under way. They may have secrets."""
 
 EXIT_TIMEOUT_S = 10.0
 """Cleaning up normally takes milliseconds. A supervisor that needs longer than this is killed."""
