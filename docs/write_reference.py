@@ -7,7 +7,7 @@ Tests fail if these files are out of date.
 
 import inspect
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, get_type_hints
 
@@ -27,8 +27,8 @@ TABLES: dict[str, type[BaseModel]] = {
     "The main table": model.Experiment,
     "`[system]`": model.SystemTable,
     "`[system.service]`": model.ServiceTable,
-    "`[system.service.operations]`": model.OperationTable,
     "A request of a service": model.RequestTable,
+    "`[system.service.operations]`": model.OperationTable,
     "`[network]`": model.NetworkTable,
     "`[[network.links]]`": model.LinkRule,
     "`[disk]`": model.DiskTable,
@@ -40,6 +40,12 @@ TABLES: dict[str, type[BaseModel]] = {
     "`[expect]`": model.ExpectTable,
     "`[expect.effects]` and `[expect.pending]`": model.EffectQuery,
     "`[[expect.thresholds]]`": model.Threshold,
+}
+CATALOGUE_COLUMNS = {
+    "patterns": ("roles", "own_checks"),
+    "workloads": ("operations",),
+    "checks": (),
+    "metrics": ("unit",),
 }
 INTRODUCTION = """# Reference
 
@@ -58,9 +64,9 @@ def reference() -> str:
     """Return the text of reference.md."""
     lines = [INTRODUCTION]
     for title, table in TABLES.items():
-        lines += [f"### {title}", "", *_prose(table), "", "| key | default | meaning |", "|---|---|---|"]
-        lines += [f"| `{key}` | {default} | {text} |" for key, default, text in _keys(table)]
-        lines.append("")
+        lines += [f"### {title}", "", *_prose(table), ""]
+        rows = [(f"`{key}`", default, text) for key, default, text in _own_keys(table)]
+        lines += _table(("key", "default", "meaning"), rows)
     lines += [
         "### Latency",
         "",
@@ -74,42 +80,41 @@ def reference() -> str:
     for name, distribution in model.DISTRIBUTIONS.items():
         keys = ", ".join(f"`{key}`" for key in distribution.model_fields if key != "distribution")
         lines.append(f"- `{name}` ({keys}): {_prose(distribution)[0]}")
-    lines += ["", _services(), "## Faults", "", *_prose(LinkFault), "", *_own_keys(LinkFault, model.FaultTable), ""]
+    lines += ["", _services(), "## Faults", "", *_describe_fault(LinkFault)]
     for name in catalogue().faults:
-        kind = load_fault(name)
-        parent = LinkFault if issubclass(kind, LinkFault) else model.FaultTable
-        lines += [f"### {name}", "", *_prose(kind), "", *_own_keys(kind, parent)]
-        lines += [""] if lines[-1] else []
-    for title, topic, columns in (
-        ("Patterns", "patterns", ("roles", "own_checks")),
-        ("Workloads", "workloads", ("operations",)),
-        ("Checks", "checks", ()),
-        ("Metrics", "metrics", ("unit",)),
-    ):
-        headings = "".join(f" {column.replace('_', ' ')} |" for column in columns)
-        lines += [f"## {title}", "", f"| name | meaning |{headings}"]
-        lines.append("|---" * (2 + len(columns)) + "|")
-        for row in catalogue_entries(topic):
-            cells = (row.name, row.text.partition("\n")[0], *(_cell(getattr(row, column)) for column in columns))
-            lines.append(f"| `{cells[0]}` | {' | '.join(cells[1:])} |")
-        lines.append("")
+        lines += [f"### {name}", "", *_describe_fault(load_fault(name))]
+    for topic, columns in CATALOGUE_COLUMNS.items():
+        rows = [
+            (f"`{entry.name}`", entry.text.partition("\n")[0], *(_cell(getattr(entry, column)) for column in columns))
+            for entry in catalogue_entries(topic)
+        ]
+        headings = ("name", "meaning", *(column.replace("_", " ") for column in columns))
+        lines += [f"## {topic.title()}", "", *_table(headings, rows)]
         if topic == "checks":
             levels = ", ".join(f"`{level}`" for level in LEVELS)
             lines += [f"The levels of `isolation`, which `chaosctl list checks isolation` explains: {levels}.", ""]
     return "\n".join(lines)
 
 
-def _own_keys(table: type[BaseModel], parent: type[BaseModel]) -> list[str]:
-    inherited = key_docstrings(parent)
-    return [f"- `{key}`: {text}" for key, _, text in _keys(table) if inherited.get(key) != text]
+def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
+    """Return the lines of a Markdown table. A `|` would end its cell, even inside code."""
+    heading, *body = ("| " + " | ".join(cell.replace("|", "\\|") for cell in row) + " |" for row in (headings, *rows))
+    return [heading, "|---" * len(headings) + "|", *body, ""]
 
 
-def _keys(table: type[BaseModel]) -> Iterator[tuple[str, str, str]]:
-    """Yield key, default and meaning of each key of a table."""
+def _describe_fault(kind: type[BaseModel]) -> list[str]:
+    keys = [f"- `{key}`: {text}" for key, _, text in _own_keys(kind)]
+    return [*_prose(kind), "", *keys, ""] if keys else [*_prose(kind), ""]
+
+
+def _own_keys(table: type[BaseModel]) -> Iterator[tuple[str, str, str]]:
+    """Yield key, default and meaning of each key of a table, unless the page explains it for a parent class."""
+    parent = next((each for each in table.__mro__[1:] if each is LinkFault or each in TABLES.values()), None)
+    inherited = key_docstrings(parent) if parent else {}
     texts, types = key_docstrings(table), get_type_hints(table, include_extras=True)
     for name, field in table.model_fields.items():
         key = field.alias or name
-        if key in texts:
+        if key in texts and texts[key] != inherited.get(key):
             value = field.default
             if types[name] is Duration and isinstance(value, float):
                 value = duration_text(value)

@@ -151,7 +151,7 @@ class RequestTable(Table):
 
 
 class OperationTable(RequestTable):
-    """An operation that clients send: one request, under its name in `operations`.
+    """An operation that clients send, under its name in `operations`. It has all keys of a request, and one more.
 
     With `[expect.effects]`, it may have any name. Its effects appear under `{id}`, a new UUID. If the application
     chooses the ID, `answer` says where that is. Without effects, the names decide the workload and its checks:

@@ -267,6 +267,12 @@ def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
     assert len(result.stdout.splitlines()) <= 20
 
 
+def test_the_reference_explains_a_key_once():
+    lines = write_reference.reference().splitlines()
+    explanations = [line for line in lines if line.startswith(("| `", "- `")) and len(line) > 80]
+    assert [line for line in explanations if explanations.count(line) > 1] == []
+
+
 def test_the_reference_is_up_to_date():
     assert (DOCS / "reference.md").read_text("utf-8") == write_reference.reference(), "python docs/write_reference.py"
 
