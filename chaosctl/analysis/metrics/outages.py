@@ -32,7 +32,8 @@ class LongestUnavailability:
 
     An operation is unserved if it got no answer in time, or only after its fault. Idle time after the series does not
     count. A node that is down while others answer lowers `availability`, but is no outage of the system. Set `side` to
-    a node's name for that node alone. An outage that continues in the grace period counts in full.
+    a node's name for that node alone. An outage that continues in the grace period counts in full. If one
+    has not ended when the run does, the time is a lower bound (`at_least`).
     """
 
     unit: ClassVar[str] = "s"
@@ -55,6 +56,8 @@ class LongestUnavailability:
             if longest:
                 side = longest.side.name if longest.side else ""
                 value.extra = {"f": longest.f, "side": side, "start_ns": longest.start_ns}
+            if any(outage.is_open for outage in outages):  # Even a short one may have gone on to become the longest.
+                value.mark_as_lower_bound()
             values.append(value)
         return values
 
@@ -108,6 +111,8 @@ class Outage(NamedTuple):
     """The kind of operation; empty for all kinds together."""
     only_call: Call | None
     """Its operation, if it has only one."""
+    is_open: bool
+    """Whether it may have lasted beyond `end_ns`, because no answer followed until the run ended."""
     side: Side | None = None
     """The side of a partition that the operations were sent to; None for all nodes together."""
 
@@ -119,7 +124,10 @@ class Outage(NamedTuple):
     def within(self, spans: Sequence[Span]) -> list["Outage"]:
         """Return the parts that lie within sorted, disjoint spans."""
         parts = clip_span((self.start_ns, self.end_ns), spans)
-        return [self._replace(start_ns=start_ns, end_ns=end_ns) for start_ns, end_ns in parts]
+        return [
+            self._replace(start_ns=start_ns, end_ns=end_ns, is_open=self.is_open and end_ns == self.end_ns)
+            for start_ns, end_ns in parts
+        ]
 
 
 def outages_of(recording: Recording, f: str = "") -> list[Outage]:
@@ -200,7 +208,14 @@ def _find_outages(recording: Recording, calls: Sequence[Call], f: str) -> list[O
             spans_by_gap[gap] = (min(start_ns, known_start_ns), max(end_ns, known_end_ns))
 
     return [
-        Outage(start_ns, end_ns, answers_ns[gap] if gap < len(answers_ns) else None, f, only_calls[gap])
+        Outage(
+            start_ns,
+            end_ns,
+            answers_ns[gap] if gap < len(answers_ns) else None,
+            f,
+            only_calls[gap],
+            is_open=gap == len(answers_ns),
+        )
         for gap, (start_ns, end_ns) in sorted(spans_by_gap.items())
         if start_ns < end_ns
     ]

@@ -8,6 +8,8 @@ import pytest
 
 from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.metrics.clients import availability_windows
+from chaosctl.analysis.verdict.thresholds import judge_thresholds
+from chaosctl.experiment.model import Threshold
 from chaosctl.support.units import NS_PER_S
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
 
@@ -179,6 +181,22 @@ def test_final_reads_and_late_answers_do_not_raise_availability():
 def test_idle_time_after_an_outage_does_not_count():
     run = RunBuilder().call(0, 10).fault(1000, 1300).call(1200, 1000, "info:timeout").call(4000, 10)
     assert run.value("longest-unavailability") == 1
+
+
+@pytest.mark.parametrize(
+    ("fails", "verdict"),
+    [
+        pytest.param(lambda ms: 1000 <= ms < 9000, "pass", id="ends"),
+        pytest.param(lambda ms: ms >= 1000, "unknown", id="never-ends"),
+        pytest.param(lambda ms: 1000 <= ms < 5000 or ms >= 9000, "unknown", id="a-shorter-one-never-ends"),
+    ],
+)
+def test_an_outage_that_never_ends_meets_no_maximum(fails, verdict):
+    run = call_every_100_ms(RunBuilder().fault(1000, 2000), fails=fails)
+    whole_run = Threshold(metric="longest-unavailability", max=60)
+    in_fault = Threshold(metric="longest-unavailability", phase="faults", max=60)  # This phase is over, so it is exact.
+    results = judge_thresholds([whole_run, in_fault], run.metrics(), run.recording)
+    assert [threshold.result for threshold in results] == [verdict, "pass"]
 
 
 def test_late_answers_do_not_end_an_outage():
