@@ -183,7 +183,7 @@ def _worst_outages(recording: Recording) -> list[Outage]:
 
     worst: dict[tuple[int, Side | None], Outage] = {}
     for f in ("", *operation_names):  # "" stands for all operations together.
-        for outage in outages_of(recording, f):
+        for outage in outages_of(demand, f):
             is_told_by_side = not outage.side and any(phases.side_at(n, outage.start_ns) for n in recording.info.nodes)
             if outage.seconds < MIN_OUTAGE_S or is_told_by_side:
                 continue

@@ -22,7 +22,7 @@ METRICS: dict[str, str] = {
     "longest-unavailability": "chaosctl.analysis.metrics.outages:LongestUnavailability",
     "detect-time": "chaosctl.analysis.metrics.failover:DetectTime",
     "takeover-time": "chaosctl.analysis.metrics.failover:TakeoverTime",
-    "recovery-time": "chaosctl.analysis.metrics.outages:RecoveryTime",
+    "recovery-time": "chaosctl.analysis.metrics.recovery:RecoveryTime",
     "latency-p50": "chaosctl.analysis.metrics.clients:LatencyP50",
     "latency-p95": "chaosctl.analysis.metrics.clients:LatencyP95",
     "latency-p99": "chaosctl.analysis.metrics.clients:LatencyP99",

@@ -53,6 +53,13 @@ class Slice(NamedTuple):
         return MeasuredValue(value, samples, phase=self.phase, side=self.side, f=self.f, node=self.node, extra=extra)
 
 
+class Route(NamedTuple):
+    """One kind of operation at one node."""
+
+    f: str
+    node: str
+
+
 class Sample(NamedTuple):
     """An operation that was due. Without a rate: the part of an operation between two starts or ends of faults."""
 
@@ -91,8 +98,11 @@ class Demand:
         """Failures before this time are left out (rule 4)."""
         self.calls = [call for call in all_calls if call.is_in_time or call.due_ns >= self.startup_end_ns]
         """The operations that count, in the order in which they were due."""
+        self.calls_by_route: dict[Route, list[Call]] = {}
+        for call in self.calls:
+            self.calls_by_route.setdefault(Route(call.invoked.f, call.invoked.node), []).append(call)
 
-        self._slow_above_ns_by_f = _slow_latencies(self.calls, self.phases)
+        self._slow_above_ns_by_f = _slow_latencies(self.calls_by_route, self.phases)
         self._fault_starts = sorted(fault.start_ns for fault in self.phases.faults)
         self._fault_ends = sorted(fault.end_ns for fault in self.phases.faults if fault.start_ns < fault.end_ns)
         self._split_times = sorted({*self._fault_starts, *self._fault_ends, self.phases.duration_ns})
@@ -241,17 +251,18 @@ def _end_of_startup_ns(calls: Sequence[Call], phases: Phases) -> int:
     return started_ns if has_failures and started_ns <= MAX_STARTUP_SHARE * phases.duration_ns else 0
 
 
-def _slow_latencies(calls: Sequence[Call], phases: Phases) -> defaultdict[str, int]:
+def _slow_latencies(calls_by_route: dict[Route, list[Call]], phases: Phases) -> defaultdict[str, int]:
     """Return for each kind of operation the latency (ns) above which an answer is slow; 0 if none is known."""
-    latencies: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
-    for call in calls:
-        if call.is_in_time and FAULTS not in (phases.phase_at(call.due_ns), phases.phase_at(call.ended_ns)):
-            latencies[call.invoked.f, call.invoked.node].append(call.elapsed_ns)
-
     slow_ns: defaultdict[str, int] = defaultdict(int)
-    # Healthy nodes differ: a follower has to ask its leader first. So the node with the highest median sets the limit.
-    for (f, _node), node_latencies in latencies.items():
-        slow_ns[f] = max(slow_ns[f], SLOW_FACTOR * median_low(node_latencies))
+    for route, calls in calls_by_route.items():
+        usual_ns = [
+            call.elapsed_ns
+            for call in calls
+            if call.is_in_time and FAULTS not in (phases.phase_at(call.due_ns), phases.phase_at(call.ended_ns))
+        ]
+        if usual_ns:
+            # Healthy nodes differ: a follower has to ask its leader first. So the slowest node sets the limit.
+            slow_ns[route.f] = max(slow_ns[route.f], SLOW_FACTOR * median_low(usual_ns))
     return slow_ns
 
 

@@ -1,29 +1,28 @@
-"""How long clients went without answers, and how long failures continued after a fault.
+"""Outages: the times in which clients went without answers.
 
-An operation is *unserved* if it lowers the availability of its phase: it got no answer in time, or only after its fault
-had ended. An *outage* is a series of unserved operations that no answer interrupts. It starts when the first is due,
-and ends when the last has ended or an answer arrives. Each kind of operation and each side of each partition has its
-own outages. Otherwise reads that work would hide writes that do not, and one side would hide the other.
+An operation is *unserved* if it got no answer in time, or only after its fault had ended. The answers cut a run into
+*gaps*. A gap with unserved operations has one *outage*, from when the first was due until the last has ended:
 
-A recovery starts when a fault ends. It lasts until the last operation is due that fails before the next fault.
+    answers      |   |                        |   |
+    unserved            x--  x--  x--
+    outage              [-----------]
 
-An operation is *due* when the workload's schedule says to send it. It is *affected* if it got no answer in time, or a
-slow one. A *slice* selects operations by phase, side, kind and node. `demand.py` has the exact rules.
+Each kind of operation and each side of each partition has its own outages. Otherwise reads that work would hide writes
+that do not, and one side would hide the other. `demand.py` has the rules for single operations, and defines a *slice*.
 """
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.phases import ALL, BEFORE, Side
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.phases import ALL, Phases, Side
 from chaosctl.analysis.history.spans import Span, clip_span
 from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
-from chaosctl.analysis.metrics.metric import FAULT, Dimension, Direction, Observed
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.support.units import NS_PER_S
 
 
@@ -43,61 +42,23 @@ class LongestUnavailability:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest outage of each slice. `extra` has its `f`, `side` and `start_ns`."""
         demand = demand_of(observed.recording)
-        outages_by_slice = _outages_by_slice(observed.recording)
+        outages_by_slice = _outages_by_slice(demand)
         values = []
         for selection, samples in demand.by_slice.items():
             outages = outages_by_slice[selection._replace(phase=ALL)]
             if selection.phase != ALL:
                 spans = demand.phases.spans(selection.phase)
                 outages = [part for outage in outages for part in outage.within(spans)]
-            longest = max(outages, key=attrgetter("seconds"), default=None)
 
-            value = selection.measured_value(longest.seconds if longest else 0.0, samples=len(samples))
-            if longest:
+            value = selection.measured_value(0.0, samples=len(samples))
+            if longest := max(outages, key=attrgetter("seconds"), default=None):
                 side = longest.side.name if longest.side else ""
+                value.value = longest.seconds
                 value.extra = {"f": longest.f, "side": side, "start_ns": longest.start_ns}
             if any(outage.is_open for outage in outages):  # Even a short one may have gone on to become the longest.
                 value.mark_as_lower_bound()
             values.append(value)
         return values
-
-
-class RecoveryTime:
-    """Time from the end of a fault until operations stop failing or hanging, for the worst fault.
-
-    Faults that overlap count as one. If failures continue until the next fault or the end of the run, the time is a
-    lower bound. An operation that a node never served before the faults, such as a write to a replica, does not count.
-    """
-
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs = (FAULT,)
-
-    def measure(self, observed: Observed) -> list[MeasuredValue]:
-        """Return the longest time; no value without faults."""
-        demand = demand_of(observed.recording)
-        faults = demand.phases.fault_spans
-        all_groups = _group_by_operation_and_node(demand.calls)
-        groups = [calls for (f, node), calls in all_groups.items() if _served_before_faults(demand, f, node)]
-        if not faults or not groups:
-            return []
-
-        starts_ns = [start_ns for start_ns, _ in faults]
-        ends_ns = [end_ns for _, end_ns in faults]
-        recoveries = []
-        for end_ns, next_start_ns in zip(ends_ns, [*starts_ns[1:], None], strict=True):
-            recoveries += [_measure_recovery(demand, calls, end_ns, next_start_ns) for calls in groups]
-
-        longest_ns = max(recovery.length_ns for recovery in recoveries)
-        value = MeasuredValue(longest_ns / NS_PER_S, samples=len(faults))
-        is_unobserved = demand.calls[-1].due_ns < ends_ns[-1]  # No operation tested the system after the last fault.
-        if is_unobserved or not all(recovery.is_over for recovery in recoveries):
-            value.mark_as_lower_bound()
-        return [value]
-
-
-# Outages.
 
 
 class Outage(NamedTuple):
@@ -130,69 +91,52 @@ class Outage(NamedTuple):
         ]
 
 
-def outages_of(recording: Recording, f: str = "") -> list[Outage]:
-    """Return the outages of one kind of operation, or of all together: of the whole system, then of each side.
-
-    An outage that began during a partition counts for its side even after the partition heals, until the next one
-    starts. Of an earlier outage, only the part during the partition counts.
-    """
-    demand = demand_of(recording)
-    sides = demand.phases.sides
+def outages_of(demand: Demand, f: str = "") -> list[Outage]:
+    """Return the outages of one kind of operation, or of all together: of the whole system, then of each side."""
     calls = [call for call in demand.calls if f in ("", call.invoked.f)]
-    outages = _find_outages(recording, calls, f)
+    outages = _outages_among(calls, f, demand)
 
     outages_by_nodes = {}  # A repeated partition often has the same sides.
-    for side in sides:
+    for side in demand.phases.sides:
         if side.nodes not in outages_by_nodes:
             side_calls = [call for call in calls if call.invoked.node in side.nodes]
-            outages_by_nodes[side.nodes] = _find_outages(recording, side_calls, f)
-        of_nodes = outages_by_nodes[side.nodes]
-        first = bisect_right(of_nodes, side.start_ns, key=attrgetter("end_ns"))
-        stop = bisect_left(of_nodes, side.end_ns, key=attrgetter("start_ns"))
-
-        next_side = bisect_left(sides, side.end_ns, key=attrgetter("start_ns"))
-        next_partition_ns = sides[next_side].start_ns if next_side < len(sides) else demand.phases.end_ns
-        for outage in of_nodes[first:stop]:
-            until_ns = next_partition_ns if outage.start_ns >= side.start_ns else side.end_ns
-            outages += outage._replace(side=side).within([(side.start_ns, until_ns)])
+            outages_by_nodes[side.nodes] = _outages_among(side_calls, f, demand)
+        outages += _clip_to_side(outages_by_nodes[side.nodes], side, demand.phases)
     return outages
 
 
-def _outages_by_slice(recording: Recording) -> defaultdict[Slice, list[Outage]]:
-    """Return the outages of the whole run by operation, side and node.
+def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Outage]]:
+    """Return the outages of each slice of the phase `all`. A slice for all kinds of operation has those of each kind."""
+    by_slice: defaultdict[Slice, list[Outage]] = defaultdict(list)
+    for (f, node), calls in demand.calls_by_route.items():
+        # An outage of one node is none of the whole system, because other nodes may have answered meanwhile.
+        by_slice[Slice(node=node, f=f)] = _outages_among(calls, f, demand)
+        by_slice[Slice(node=node)] += by_slice[Slice(node=node, f=f)]
 
-    A slice for all kinds of operation has the outages of each kind. The whole system also has the outages of each side,
-    but not those of single nodes, because other nodes may have answered meanwhile.
-    """
-    outages: defaultdict[Slice, list[Outage]] = defaultdict(list)
-    groups = _group_by_operation_and_node(demand_of(recording).calls)
-    for (f, node), calls in groups.items():
-        outages[Slice(f=f, node=node)] = _find_outages(recording, calls, f)
-        outages[Slice(node=node)] += outages[Slice(f=f, node=node)]
-
-    for f in dict.fromkeys(f for f, _node in groups):  # An ordered set.
-        for outage in outages_of(recording, f):
-            for side in ("", outage.side.name) if outage.side else ("",):
-                outages[Slice(side=side)].append(outage)
-                outages[Slice(side=side, f=f)].append(outage)
-    return outages
+    for f in dict.fromkeys(route.f for route in demand.calls_by_route):  # An ordered set.
+        for outage in outages_of(demand, f):
+            selections = [Slice(), Slice(f=f)]
+            if outage.side:
+                selections += [Slice(side=outage.side.name), Slice(side=outage.side.name, f=f)]
+            for selection in selections:
+                by_slice[selection].append(outage)
+    return by_slice
 
 
-def _find_outages(recording: Recording, calls: Sequence[Call], f: str) -> list[Outage]:
-    """Return the outages among these operations, in order.
+class _Wait(NamedTuple):
+    """The time for which a client waited for an unserved operation."""
 
-    The answers cut the run into gaps. Each gap has at most one outage, which spans its unserved operations.
+    call: Call
+    since_ns: int
+    until_ns: int
 
-        answers      |   |                        |   |
-        unserved            x--  x--  x--
-        outage              [-----------]
-    """
-    demand = demand_of(recording)
+
+def _outages_among(calls: Sequence[Call], f: str, demand: Demand) -> list[Outage]:
+    """Return the outages among these operations, in order. `f` only labels them."""
     answers_ns = sorted(call.ended_ns for call in calls if call.is_in_time)
-    gap_ends_ns = [*answers_ns, demand.phases.end_ns]  # Gap number i ends with answer number i.
+    edges_ns = [0, *answers_ns, demand.phases.end_ns]  # Gap number i lies between the edges i and i + 1.
 
-    spans_by_gap: dict[int, Span] = {}
-    only_calls: dict[int, Call | None] = {}
+    waits_by_gap: defaultdict[int, list[_Wait]] = defaultdict(list)
     for call in filter(demand.is_unserved, calls):
         since_ns = max(demand.attributed_time_ns(call), demand.startup_end_ns)
         until_ns = min(call.ended_ns, call.deadline_ns)
@@ -201,63 +145,35 @@ def _find_outages(recording: Recording, calls: Sequence[Call], f: str) -> list[O
         # becomes due to mark the later gaps. So this one counts in each gap in which it still waits.
         last_gap = first_gap if demand.has_rate else max(first_gap, bisect_left(answers_ns, until_ns))
         for gap in range(first_gap, last_gap + 1):
-            start_ns = since_ns if gap == first_gap else answers_ns[gap - 1]
-            end_ns = min(until_ns, gap_ends_ns[gap])
-            only_calls[gap] = None if gap in only_calls else call
-            known_start_ns, known_end_ns = spans_by_gap.get(gap, (start_ns, end_ns))
-            spans_by_gap[gap] = (min(start_ns, known_start_ns), max(end_ns, known_end_ns))
+            waits_by_gap[gap].append(_Wait(call, since_ns, until_ns))
 
-    return [
-        Outage(
-            start_ns,
-            end_ns,
-            answers_ns[gap] if gap < len(answers_ns) else None,
-            f,
-            only_calls[gap],
-            is_open=gap == len(answers_ns),
+    outages = []
+    for gap, waits in sorted(waits_by_gap.items()):
+        is_last_gap = gap == len(answers_ns)
+        outage = Outage(
+            start_ns=max(edges_ns[gap], min(wait.since_ns for wait in waits)),
+            end_ns=min(edges_ns[gap + 1], max(wait.until_ns for wait in waits)),
+            next_answer_ns=None if is_last_gap else answers_ns[gap],
+            f=f,
+            only_call=waits[0].call if len(waits) == 1 else None,
+            is_open=is_last_gap,
         )
-        for gap, (start_ns, end_ns) in sorted(spans_by_gap.items())
-        if start_ns < end_ns
-    ]
+        if outage.start_ns < outage.end_ns:
+            outages.append(outage)
+    return outages
 
 
-# Recoveries.
+def _clip_to_side(outages: list[Outage], side: Side, phases: Phases) -> Iterator[Outage]:
+    """Given the outages of a side's nodes in the whole run, yield the parts that count for that side.
 
+    An outage that began during the partition counts even after it heals, until the next one starts. Of an earlier
+    outage, only the part during the partition counts.
+    """
+    following = bisect_left(phases.sides, side.end_ns, key=attrgetter("start_ns"))
+    next_partition_ns = phases.sides[following].start_ns if following < len(phases.sides) else phases.end_ns
 
-class _Recovery(NamedTuple):
-    """How long operations were affected after a fault. Unless it `is_over`, the length is a lower bound."""
-
-    length_ns: int
-    is_over: bool
-
-
-def _measure_recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_ns: int | None) -> _Recovery:
-    """Return for how long one kind of operation at one node was affected after a fault, and whether that ended."""
-    # `until_ns` is exclusive. After the last fault, the + 1 includes an operation that is due just as the run ends.
-    until_ns = demand.phases.end_ns + 1 if next_fault_ns is None else next_fault_ns
-    start = bisect_left(calls, fault_end_ns, key=lambda call: call.due_ns)
-    stop = bisect_left(calls, until_ns, key=lambda call: call.due_ns)
-    # An operation that the next fault caught under way counts for that fault, and not for this recovery.
-    later_calls = [call for call in calls[start:stop] if demand.attributed_time_ns(call) < until_ns]
-
-    failures = [call for call in later_calls if not call.is_in_time]
-    recovered_ns = failures[-1].due_ns if failures else fault_end_ns
-    # A node that is still starting may let operations wait instead of failing them. So if the first success was slow,
-    # the node has recovered only when that answer arrives.
-    first_success = next((call for call in later_calls if call.is_in_time and call.due_ns >= recovered_ns), None)
-    if first_success is not None and demand.is_affected(first_success):
-        recovered_ns = min(first_success.ended_ns, until_ns)
-    return _Recovery(recovered_ns - fault_end_ns, is_over=first_success is not None or not failures)
-
-
-def _served_before_faults(demand: Demand, f: str, node: str) -> bool:
-    """Return False if the node failed every such operation before the first fault."""
-    samples = demand.by_slice.get(Slice(BEFORE, f=f, node=node))
-    return not samples or any(sample.call.is_in_time for sample in samples)
-
-
-def _group_by_operation_and_node(calls: Iterable[Call]) -> dict[tuple[str, str], list[Call]]:
-    groups: dict[tuple[str, str], list[Call]] = {}
-    for call in calls:
-        groups.setdefault((call.invoked.f, call.invoked.node), []).append(call)
-    return groups
+    first = bisect_right(outages, side.start_ns, key=attrgetter("end_ns"))
+    stop = bisect_left(outages, side.end_ns, key=attrgetter("start_ns"))
+    for outage in outages[first:stop]:
+        until_ns = next_partition_ns if outage.start_ns >= side.start_ns else side.end_ns
+        yield from outage._replace(side=side).within([(side.start_ns, until_ns)])
