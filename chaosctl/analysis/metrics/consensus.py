@@ -19,7 +19,8 @@ from chaosctl.analysis.history.event_types.consensus import (
 )
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.metrics.metric import AnyOf, Dimension, Direction, Observed
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
+from chaosctl.analysis.metrics.needs import AnyOf
 
 _SlotBallot = tuple[int, Ballot]
 """A slot and a ballot in it. Multi-Paxos uses the same ballot for many slots."""

@@ -29,7 +29,6 @@ from chaosctl.analysis.history.stock_levels import had_level, stock_levels
 from chaosctl.analysis.history.visibility import COMPARE_BY_WORKLOAD, visibility_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,
-    AnyOf,
     Dimension,
     Direction,
     Observation,
@@ -37,6 +36,7 @@ from chaosctl.analysis.metrics.metric import (
     counts_by_phase,
     shares_by_phase,
 )
+from chaosctl.analysis.metrics.needs import AnyOf
 
 WORKLOADS_WITH_FINAL_READS = tuple(COMPARE_BY_WORKLOAD)
 

@@ -19,15 +19,8 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import overlapping_spans
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
-from chaosctl.analysis.metrics.metric import (
-    PHASES,
-    AnyOf,
-    Dimension,
-    Direction,
-    Interval,
-    Observed,
-    longest_duration,
-)
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Interval, Observed, longest_duration
+from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.analysis.metrics.transfers import transfers_of
 
 

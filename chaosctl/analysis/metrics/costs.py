@@ -12,15 +12,8 @@ from chaosctl.analysis.history.events import iter_events
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import PhaseName
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.metrics.metric import (
-    ELECTION_MESSAGES,
-    MESSAGES,
-    PATTERN,
-    PHASES,
-    Dimension,
-    Direction,
-    Observed,
-)
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed
+from chaosctl.analysis.metrics.needs import ELECTION_MESSAGES, MESSAGES, PATTERN
 
 
 class MessagesPerOperation:

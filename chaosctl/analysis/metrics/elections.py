@@ -19,16 +19,8 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import LeaderTerm, known_until_ns, leader_counts_between
 from chaosctl.analysis.history.phases import ALL, FaultPeriod
 from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, total_length_ns
-from chaosctl.analysis.metrics.metric import (
-    LEADER,
-    PARTITION,
-    PHASES,
-    AnyOf,
-    Dimension,
-    Direction,
-    Observed,
-    counts_by_phase,
-)
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed, counts_by_phase
+from chaosctl.analysis.metrics.needs import LEADER, PARTITION, AnyOf
 from chaosctl.support.units import NS_PER_S
 
 

@@ -22,16 +22,8 @@ from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.history.spans import clip_span
 from chaosctl.analysis.history.suspicions import watches_of
-from chaosctl.analysis.metrics.metric import (
-    FAULT,
-    LEADER,
-    AnyOf,
-    Dimension,
-    Direction,
-    Interval,
-    Observed,
-    longest_duration,
-)
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, longest_duration
+from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
 from chaosctl.support.units import NS_PER_S
 
 SILENCING_FAULTS = ("crash", "pause", "partition")

@@ -14,7 +14,8 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import PhaseName
 from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
 from chaosctl.analysis.history.suspicions import watches_of
-from chaosctl.analysis.metrics.metric import PATTERN, PHASES, AnyOf, Dimension, Direction, Observed
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed
+from chaosctl.analysis.metrics.needs import PATTERN, AnyOf
 from chaosctl.support.units import NS_PER_S
 
 

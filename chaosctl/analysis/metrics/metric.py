@@ -17,16 +17,9 @@ Most metrics collect their observations, and pass them to one of three functions
 - `longest_duration` takes `Interval`s, such as those from a crash to the next leader.
 
 Each value also says on how many observations it rests: its *samples*.
-
-A metric's `needs` say what an experiment must have so that its runs can show it. `validate` refuses a threshold on any
-other metric. All needs must be met. This metric needs a fault, and nodes that report at least one of two events:
-
-    needs = (FAULT, AnyOf(events=("suspected", "election_started")))
 """
 
 from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass
 from functools import cached_property
 from typing import ClassVar, Literal, NamedTuple, Protocol
 
@@ -37,9 +30,6 @@ from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.experiment.suggestions import join_names
-from chaosctl.experiment.validation.scope import Scope
-from chaosctl.node.vocabulary import event_names
 from chaosctl.support.units import NS_PER_S
 
 PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
@@ -56,7 +46,7 @@ class Metric(Protocol):
 
     Three more class attributes are optional:
 
-    - `needs`: what an experiment must have for this metric, such as a leader (see `Feature`).
+    - `needs`: what an experiment must have for this metric, such as a leader (see `needs.py`).
     - `types`: the kinds into which the metric splits its value, such as the causes of aborts.
     - `depends_on_time`: False if a slow machine cannot make the value worse in a correct system, as with lost writes.
 
@@ -196,53 +186,3 @@ def shares_by_phase(observed: Observed, observations: list[Observation], side: s
         for phase in PHASES
         if totals[phase]
     ]
-
-
-@dataclass(frozen=True)
-class Feature:
-    """Something that an experiment has or lacks."""
-
-    is_in: Callable[[Scope], bool]
-    why_missing: str
-
-    def why_unmet(self, scope: Scope) -> str | None:
-        return None if self.is_in(scope) else self.why_missing
-
-
-FAULT = Feature(lambda scope: bool(scope.experiment.faults), "there are no faults")
-PARTITION = Feature(
-    lambda scope: any(fault.kind == "partition" for fault in scope.experiment.faults), "there is no partition"
-)
-LEADER = Feature(
-    lambda scope: scope.can_ask_service_for_leader or bool(scope.pattern and scope.pattern.leader_event),
-    "this system reports no leader",
-)
-PATTERN = Feature(lambda scope: scope.pattern is not None, "only patterns have it")
-MESSAGES = Feature(
-    lambda scope: not scope.experiment.system.services, "chaosctl does not see the messages between servers"
-)
-ELECTION_MESSAGES = Feature(
-    lambda scope: bool(scope.pattern and scope.pattern.election_messages), "this system declares no election messages"
-)
-
-
-@dataclass(frozen=True, kw_only=True)
-class AnyOf:
-    """Met if the experiment uses one of these workloads, or if its nodes can report one of these events."""
-
-    workloads: tuple[str, ...] = ()
-    events: tuple[str, ...] = ()
-
-    def why_unmet(self, scope: Scope) -> str | None:
-        if scope.workload in self.workloads or any(_can_report(scope, event) for event in self.events):
-            return None
-        if self.workloads:
-            return f'workload "{scope.workload}" does not show it. It works with {join_names(self.workloads)}'
-        return "this system does not report it"
-
-
-def _can_report(scope: Scope, event: str) -> bool:
-    if scope.pattern:
-        return event in event_names(scope.pattern.all_role_classes())
-    # A user's node may report any event, as a message to chaosctl. A service reports none.
-    return not scope.experiment.system.services

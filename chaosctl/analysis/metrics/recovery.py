@@ -16,7 +16,8 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import BEFORE
 from chaosctl.analysis.metrics.demand import Demand, Route, Slice, demand_of
-from chaosctl.analysis.metrics.metric import FAULT, Dimension, Direction, Interval, Observed
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed
+from chaosctl.analysis.metrics.needs import FAULT
 
 
 class RecoveryTime:

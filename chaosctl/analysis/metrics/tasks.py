@@ -9,7 +9,8 @@ from typing import ClassVar
 from chaosctl.analysis.history.event_types.business import TaskStarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.metrics.metric import AnyOf, Dimension, Direction, Observed, counts_by_phase
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed, counts_by_phase
+from chaosctl.analysis.metrics.needs import AnyOf
 
 
 class TasksRepeated:

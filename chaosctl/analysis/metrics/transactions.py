@@ -32,7 +32,6 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.transactions import transactions_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,
-    AnyOf,
     Dimension,
     Direction,
     Interval,
@@ -40,6 +39,7 @@ from chaosctl.analysis.metrics.metric import (
     counts_by_phase,
     longest_duration,
 )
+from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.support.units import NS_PER_S
 
 UNKNOWN_CAUSE = "untold"

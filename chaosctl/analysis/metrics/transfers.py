@@ -26,15 +26,8 @@ from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.transactions import transactions_of, transfer_id_of
-from chaosctl.analysis.metrics.metric import (
-    AnyOf,
-    Dimension,
-    Direction,
-    Interval,
-    Observation,
-    Observed,
-    shares_by_phase,
-)
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observation, Observed, shares_by_phase
+from chaosctl.analysis.metrics.needs import AnyOf
 
 
 class FracturedReads:
