@@ -10,7 +10,7 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.business import Sold, Stocked, StockEvent
+from chaosctl.analysis.history.event_types.transactions import Sold, Stocked, StockEvent
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 

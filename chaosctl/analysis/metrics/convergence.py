@@ -10,8 +10,7 @@ write, its lag is an open interval. The lags of transfers, orders and repairs co
 from typing import ClassVar
 
 from chaosctl.analysis.history.calls import successful_calls
-from chaosctl.analysis.history.event_types.business import Settled
-from chaosctl.analysis.history.event_types.transactions import Damaged, Repaired
+from chaosctl.analysis.history.event_types.transactions import Damaged, Repaired, Settled
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL, PhaseName

@@ -1,4 +1,4 @@
-"""How fast nodes detect a failure and replace their leader.
+"""What it costs to replace a failed leader: time, and the work that it had under way.
 
     fault hits the leader      first suspicion or election      new leader
     |───── detect-time ────────|                                |
@@ -7,22 +7,21 @@
 A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or leaves it without a
 majority. Several faults may hit one leader during its term, but at most one of them counts as the cause of its end.
 
-`detect-time` also covers failure detectors, which have no leader. Each *monitor* watches other nodes, and the time runs
-from a node's crash until the monitor suspects it.
+The leader of a task queue copies its records to a standby, which is *promoted* if the leader fails. The standby may lack
+the newest records, so it asks the workers for theirs, and starts each task again whose state it does not know.
 """
 
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.event_types.consensus import Suspected
+from chaosctl.analysis.history.event_types.consensus import Suspected, TaskStarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import LeaderTerm, leader_at
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import FaultRow
-from chaosctl.analysis.history.spans import clip_span
-from chaosctl.analysis.history.suspicions import watches_of
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, longest_duration
+from chaosctl.analysis.metrics.failure_detectors import crash_detections
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, counts_by_phase, longest_duration
 from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
 from chaosctl.support.units import NS_PER_S
 
@@ -44,7 +43,7 @@ class DetectTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if there was nothing to detect."""
-        detections = list(_crash_detections(observed))
+        detections = list(crash_detections(observed))
         if detections:  # The nodes are failure detectors.
             mean_s = sum(detection.seconds for detection in detections) / len(detections)
             return [longest_duration(detections, mean_s=mean_s)]
@@ -67,6 +66,43 @@ class TakeoverTime:
         """Return the longest time; nothing if no fault ended a leader's term."""
         takeovers = [_takeover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
         return _longest_reaction([takeover for takeover in takeovers if takeover is not None])
+
+
+class TasksRepeated:
+    """Additional runs of tasks, beyond the first run of each."""
+
+    unit: ClassVar[str] = "runs"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs = (AnyOf(events=("started",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a count per phase; nothing if no task was started."""
+        runs = events_of(observed.recording, TaskStarted)
+        started_tasks = set()
+        repeats_ns = []
+        for run in runs:
+            if run.task in started_tasks:
+                repeats_ns.append(run.time)
+            started_tasks.add(run.task)
+        return counts_by_phase(observed, repeats_ns, samples=len(runs))
+
+
+class TasksRecovered:
+    """Entries that a new leader lacked and got back from its workers."""
+
+    unit: ClassVar[str] = "tasks"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs = (AnyOf(events=("recovered",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the count; nothing in a run without tasks or promotions."""
+        # Only a run with tasks or a promotion could have recovered anything. In any other, 0 would mean nothing.
+        samples = len(observed.events("started", "promoted"))
+        if not samples:
+            return []
+        return [MeasuredValue(len(observed.events("recovered")), samples=samples)]
 
 
 class _Reaction(NamedTuple):
@@ -169,18 +205,3 @@ def _longest_reaction(reactions: list[_Reaction]) -> list[MeasuredValue]:
             entry["at_least"] = True
         entries.append(entry)
     return [longest_duration([reaction.interval for reaction in reactions], each=entries)]
-
-
-def _crash_detections(observed: Observed) -> Iterator[Interval]:
-    """Yield how long each failure detector took for each crash, except where the node restarted first."""
-    for watch in watches_of(observed.recording):
-        # A monitor that was itself down for a part of the time had no fair chance to detect the crash.
-        fully_watched = [span for span in watch.down if clip_span(span, watch.watching) == [span]]
-        for down_ns, up_ns in fully_watched:
-            # Only the suspicion that lasts until the restart counts. An earlier one was withdrawn.
-            since_ns = next((start for start, end in watch.suspecting if start < up_ns <= end), None)
-            if since_ns is not None:
-                yield observed.interval(down_ns, since_ns)
-            elif up_ns >= observed.phases.duration_ns:
-                # The node stayed down for the rest of the experiment's duration, and the monitor never noticed.
-                yield Interval(down_ns, up_ns, is_open=True)

@@ -1,7 +1,7 @@
-"""How often failure detectors suspect a node that is running.
+"""The quality of failure detectors: how often they suspect a running node, and how soon a crashed one.
 
 The metrics follow Chen, Toueg and Aguilera, "On the Quality of Service of Failure Detectors" (2002), whose symbols
-the docstrings give. Their third metric, the detection time, is `detect-time` in failover.py.
+the docstrings give. Their third metric, the detection time, is reported as `detect-time` by failover.py.
 
 A *monitor* is a node that watches others, and *suspects* those that it believes to have crashed. To suspect a node
 that runs is a *mistake*, even if that node is paused or partitioned off.
@@ -12,9 +12,9 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import PhaseName
-from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
+from chaosctl.analysis.history.spans import clip_span, intersect_spans, total_length_ns
 from chaosctl.analysis.history.suspicions import watches_of
-from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Interval, Observed
 from chaosctl.analysis.metrics.needs import PATTERN, AnyOf
 from chaosctl.support.units import NS_PER_S
 
@@ -81,3 +81,18 @@ def _totals_by_phase(observed: Observed) -> Iterator[_PhaseTotals]:
             mistakes += len(intersect_spans(beginnings, running_spans))
         if watched_ns:
             yield _PhaseTotals(phase, watched_ns, wrong_ns, mistakes)
+
+
+def crash_detections(observed: Observed) -> Iterator[Interval]:
+    """Yield how long each failure detector took for each crash (T_D), except where the node restarted first."""
+    for watch in watches_of(observed.recording):
+        # A monitor that was itself down for a part of the time had no fair chance to detect the crash.
+        fully_watched = [span for span in watch.down if clip_span(span, watch.watching) == [span]]
+        for down_ns, up_ns in fully_watched:
+            # Only the suspicion that lasts until the restart counts. An earlier one was withdrawn.
+            since_ns = next((start for start, end in watch.suspecting if start < up_ns <= end), None)
+            if since_ns is not None:
+                yield observed.interval(down_ns, since_ns)
+            elif up_ns >= observed.phases.duration_ns:
+                # The node stayed down for the rest of the experiment's duration, and the monitor never noticed.
+                yield Interval(down_ns, up_ns, is_open=True)

@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
-from chaosctl.analysis.history.event_types.business import (
+from chaosctl.analysis.history.event_types.consensus import (
     Obeyed,
     Promoted,
     Serving,

@@ -32,7 +32,7 @@ from chaosctl.analysis.checks.evidence import count_text, event_evidence, operat
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
-from chaosctl.analysis.history.event_types.business import Settled
+from chaosctl.analysis.history.event_types.transactions import Settled
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME, Operation

@@ -1,4 +1,4 @@
-"""Events of Paxos, replicated logs, elections, leases and failure detectors, as checks and metrics read them.
+"""Events of Paxos, replicated logs, elections, leases, leaders with workers, and failure detectors.
 
 The names follow Lamport's "Paxos Made Simple" and the Raft paper. A *slot* is a position in the log of Multi-Paxos.
 A protocol that chooses only one value may omit `slot`. A *term* is the period of one leader in Raft.
@@ -7,7 +7,7 @@ A *lease* makes a node the leader for a limited time, and *grantors* are the nod
 growing number, its *fencing token*. The holder sends the token with each write, so that a shared resource can refuse
 the writes of an earlier holder.
 
-Each class reads the recorded events that have its name in snake case, or its `tag`.
+`RecordedEvent` says how `tag` and `marker` select the rows that a class reads.
 """
 
 from bisect import bisect_right
@@ -233,6 +233,54 @@ class WorkWritten(RecordedEvent, tag="written"):
     position: int
     """The write's place in the resource's own order."""
     holder: str = ""
+
+
+# A leader that takes tasks from clients, and lets workers run them. A *standby* takes over if it fails. Each new leader
+# has a higher *epoch*.
+
+
+class EpochEvent(RecordedEvent):
+    """A leader or a worker acted in a leader's epoch."""
+
+    epoch: int
+
+
+class Promoted(EpochEvent):
+    """A standby replaced the leader."""
+
+
+class Serving(EpochEvent):
+    """A new leader finished its recovery, and now takes tasks."""
+
+    done: int
+    """How many completed tasks it knows."""
+
+
+class Obeyed(EpochEvent):
+    """A worker began to follow the leader of this epoch."""
+
+
+class TaskEvent(EpochEvent):
+    """A step in the life of a task."""
+
+    task: int | str
+
+
+class TaskAccepted(TaskEvent, tag="accepted"):
+    """The leader took a task from a client."""
+
+    marker = "task"
+
+
+class TaskStarted(TaskEvent, tag="started"):
+    """A worker began a run of a task. A task may run more than once."""
+
+
+class TaskFinished(TaskEvent, tag="finished"):
+    """The leader recorded which run of a task counts."""
+
+    run: str
+    """The ID of that run."""
 
 
 # Failure detectors.

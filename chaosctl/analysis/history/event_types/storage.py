@@ -3,8 +3,7 @@
 If no read returns a write, the store may have lost it, or a later write may have replaced it. Clients cannot tell
 which. So checks and metrics use these events to decide.
 
-Each class reads the recorded events that have its name in snake case, or its `tag`. If unrelated events share that
-name, `marker` names a field that only this one has.
+`RecordedEvent` says how `tag` and `marker` select the rows that a class reads.
 """
 
 from typing import Any

@@ -4,8 +4,7 @@ The usual transaction is a transfer between accounts on different nodes. A *coor
 *participant* applies its own part, its *branch*. Some protocols commit the parts one after the other instead, and undo
 the earlier ones with a *compensation* if a later one is refused.
 
-Each class reads the recorded events that have its name in snake case, or its `tag`. If unrelated events share that
-name, `marker` names a field that only this one has.
+`RecordedEvent` says how `tag` and `marker` select the rows that a class reads.
 """
 
 from typing import Literal
@@ -182,3 +181,30 @@ class DiscrepancyFound(DiscrepancyEvent, tag="discrepancy"):
 
 class Repaired(DiscrepancyEvent):
     """The reconciler removed the discrepancy."""
+
+
+# The orders of a shop. *Storefronts* take them, and *stocks* hold the units of each item.
+
+
+class StockEvent(RecordedEvent):
+    """A stock reported how many units of an item it has `left`."""
+
+    marker = "left"
+
+    item: int
+    left: int
+
+
+class Stocked(StockEvent):
+    """The stock started with these units."""
+
+
+class Sold(StockEvent):
+    """The stock sold one unit."""
+
+
+class Settled(RecordedEvent):
+    """A storefront closed an order with the status "filled" or "refused"."""
+
+    order: int
+    status: str

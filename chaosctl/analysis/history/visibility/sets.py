@@ -13,7 +13,7 @@ from bisect import bisect_right
 from itertools import accumulate
 
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
-from chaosctl.analysis.history.event_types.business import TaskAccepted
+from chaosctl.analysis.history.event_types.consensus import TaskAccepted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
