@@ -8,8 +8,9 @@ each is in faults.jsonl before it is applied.
 
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, cast
 
 import msgspec
 
@@ -20,8 +21,6 @@ from chaosctl.analysis.history.files.stored_run import read_recording
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.support.error_messages import cannot_write
-
-Row = TypeVar("Row")
 
 MAX_BUFFER_BYTES = 128 * 1024
 """A file's buffer is flushed when it reaches this size. It is small because compressing it blocks the whole run."""
@@ -46,12 +45,12 @@ class Recorder:
         self.messages_wanted = messages_wanted
         self._folder = folder
         self._seen_events = SeenEvents()
-        self._files: list[RowsFile] = []
-        self._operations: list[Operation] | RowsFile = self._open(HISTORY_FILE)
-        self._events: list[EventRow] | RowsFile = self._open(EVENTS_FILE)
-        self._faults: list[FaultRow] | RowsFile = self._open(FAULTS_FILE)
-        self._messages: list[MessageRow] | RowsFile = self._open(MESSAGES_FILE) if messages_wanted else []
-        self.message: Callable[[MessageRow], None] = self._messages.append if messages_wanted else _ignore
+        self._operations = self._open(HISTORY_FILE)
+        self._events = self._open(EVENTS_FILE)
+        self._faults = self._open(FAULTS_FILE)
+        self._messages = self._open(MESSAGES_FILE) if messages_wanted else RowsInMemory()
+        self._logs = (self._operations, self._events, self._faults, self._messages)
+        self.message: Callable[[MessageRow], None] = self._messages.append if messages_wanted else lambda _row: None
 
     @classmethod
     def to_folder(cls, path: Path, *, messages_wanted: bool = True) -> "Recorder":
@@ -69,52 +68,47 @@ class Recorder:
 
     def event(self, row: EventRow) -> None:
         """Record an event, unless its id was seen before. A node may send an event again after a restart."""
-        if row.id:
-            is_first_copy = self._seen_events.mark_seen(row.id)
-            if not is_first_copy:
-                return
-        self._events.append(row)
+        if not row.id or self._seen_events.mark_seen(row.id):
+            self._events.append(row)
 
     def fault(self, row: FaultRow) -> None:
         """Record a fault, and flush it to its file."""
         self._faults.append(row)
-        if isinstance(self._faults, RowsFile):
-            self._faults.flush()
+        self._faults.flush()
 
     def flush(self) -> None:
         """Write all buffered rows."""
-        for file in self._files:
-            file.flush()
+        for log in self._logs:
+            log.flush()
 
     def close(self) -> None:
         """Flush and close the files. Later rows are dropped."""
         try:
             self.flush()
         finally:
-            for file in self._files:
-                file.close()
+            for log in self._logs:
+                log.close()
 
     def recording(self, info: RunInfo) -> Recording:
         """Return the rows so far, read back from the folder if there is one."""
-        if self._folder is None:
-            messages = _as_list(self._messages).copy()
-            return Recording(
-                info,
-                operations=_as_list(self._operations),
-                events=_as_list(self._events),
-                faults=_as_list(self._faults),
-                messages=lambda: iter(messages),
-            )
-        self.flush()
-        return read_recording(self._folder, info)
+        if self._folder is not None:
+            self.flush()
+            return read_recording(self._folder, info)
+        operations, events, faults, messages = cast("tuple[RowsInMemory, ...]", self._logs)
+        return Recording(info, operations, events, faults, messages=partial(iter, messages.copy()))
 
-    def _open(self, name: str) -> "list[Row] | RowsFile":
-        """Return a `RowsFile`, or a list if there is no folder."""
-        if self._folder is None:
-            return []
-        file = RowsFile(self._folder / name)
-        self._files.append(file)
-        return file
+    def _open(self, name: str) -> "RowsInMemory | RowsFile":
+        return RowsInMemory() if self._folder is None else RowsFile(self._folder / name)
+
+
+class RowsInMemory(list[Any]):
+    """A log without a file: a list that can stand in for a `RowsFile`."""
+
+    def flush(self) -> None:
+        """Do nothing."""
+
+    def close(self) -> None:
+        """Do nothing."""
 
 
 class RowsFile:
@@ -166,12 +160,3 @@ class RowsFile:
         except OSError as error:
             self.close()
             raise cannot_write(self._path, error) from error
-
-
-def _ignore(_row: MessageRow) -> None:
-    """Drop a row of the message log."""
-
-
-def _as_list(rows: list[Row] | RowsFile) -> list[Row]:
-    assert isinstance(rows, list), "a recorder without a folder has no files"
-    return rows
