@@ -20,7 +20,7 @@ from itertools import accumulate, pairwise
 from typing import ClassVar, NamedTuple, get_args
 
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.phases import ALL, PhaseName
+from chaosctl.analysis.history.phases import ALL
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.metrics.demand import Demand, Result, Sample, Slice, demand_of, slices_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
@@ -93,7 +93,7 @@ class Throughput:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a rate for each slice in which an operation was due."""
         demand = demand_of(observed.recording)
-        successes = _successes_by_slice(demand)
+        successes = _successes_by_slice(demand, observed)
         values = []
         for selection, samples in demand.by_slice.items():
             spans = observed.phases.spans(selection.phase)
@@ -144,26 +144,14 @@ class LatencyMax(LatencyP50):
     percent: ClassVar[int] = 100
 
 
-_Group = tuple[tuple[PhaseName, ...], str, str]
-"""Phases, kind of operation and node. Operations that agree in all three lie in the same slices."""
-
-
-def _successes_by_slice(demand: Demand) -> Counter[Slice]:
+def _successes_by_slice(demand: Demand, observed: Observed) -> Counter[Slice]:
     """Count the successful operations of each slice, in the phase in which they completed."""
-    phases = demand.phases
-    # A run has many operations but few groups, so we look up the slices once per group.
-    counts = Counter[_Group]()
-    for call in demand.calls:
-        if call.outcome == "ok" and call.ended_ns < phases.end_ns:
-            phase = phases.phase_at(call.ended_ns)
-            is_in_grace = call.ended_ns >= phases.duration_ns
-            call_phases: tuple[PhaseName, ...] = (phase,) if is_in_grace else (ALL, phase)
-            counts[call_phases, call.invoked.f, call.invoked.node] += 1
-
     successes = Counter[Slice]()
-    for (group_phases, f, node), count in counts.items():
-        for selection in set(slices_of(group_phases, side="", f=f, node=node)):
-            successes[selection] += count
+    for (f, node), calls in demand.calls_by_route.items():
+        counts = Counter(phase for call in calls if call.outcome == "ok" for phase in observed.phases_at(call.ended_ns))
+        for phase, count in counts.items():
+            for selection in slices_of([phase], side="", f=f, node=node):
+                successes[selection] += count
     return successes
 
 

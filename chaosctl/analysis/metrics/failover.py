@@ -7,8 +7,8 @@
 A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or leaves it without a
 majority. Several faults may hit one leader during its term, but at most one of them counts as the cause of its end.
 
-The leader of a task queue copies its records to a standby, which is *promoted* if the leader fails. The standby may lack
-the newest records, so it asks the workers for theirs, and starts each task again whose state it does not know.
+The leader of a task queue copies its records to a standby, which is *promoted* if the leader fails. The standby may
+lack the newest records, so it asks the workers for theirs, and starts each task again whose state it does not know.
 """
 
 from collections.abc import Iterator

@@ -106,7 +106,7 @@ def outages_of(demand: Demand, f: str = "") -> list[Outage]:
 
 
 def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Outage]]:
-    """Return the outages of each slice of the phase `all`. A slice for all kinds of operation has those of each kind."""
+    """Return the outages of each slice of the phase `all`. One for all kinds of operation has those of each kind."""
     by_slice: defaultdict[Slice, list[Outage]] = defaultdict(list)
     for (f, node), calls in demand.calls_by_route.items():
         # An outage of one node is none of the whole system, because other nodes may have answered meanwhile.
