@@ -27,9 +27,12 @@ from chaosctl.analysis.history.files.log_files import read_rows
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, NumberedEntry, entries_by_line, read_all, read_entries
-from chaosctl.analysis.importing.history_builder import ROW_TYPES, HistoryBuilder, RawRow, excerpt, quote
+from chaosctl.analysis.importing.history_builder import ROW_TYPES, RawRow, build_history, excerpt, quote
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
+
+MAX_DIAGNOSTICS = 20
+"""The import stops after this many errors."""
 
 EDN_STARTS = ("{", "[", "(", "#", ";")
 JSON_START = re.compile(r'\s*\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:')
@@ -53,22 +56,24 @@ class ImportedHistory:
 
 def import_history(path: Path) -> ImportedHistory:
     """Read a history file. Raises BadInput, which lists the invalid lines."""
-    text = _read_text(path)
-    builder = HistoryBuilder(path, text.split("\n"))
-    first_line = next((line.strip() for line in builder.lines if line.strip()), "")
+    file = _HistoryFile(path)
+    if not file.first_line:
+        raise BadInput(f"{path}: contains no operation.")
 
-    if JSON_START.match(text):
-        return _import_json(builder, text)
+    if JSON_START.match(file.text):
+        imported = _import_rows("JSON", file, _json_rows(file))
+        # The history of one of chaosctl's own runs has its faults in a file beside it.
+        imported.recording.faults += read_rows(path.with_name(FAULTS_FILE), FaultRow)
+        return imported
     # A line of a log may start with a bracket too.
-    if first_line.startswith(EDN_STARTS) and not LOGGED_OPERATION.match(first_line):
-        return _build_history("Jepsen's EDN", builder, _edn_rows(builder, text))
-    if LOG_ROW.fullmatch(first_line) or any(map(LOGGED_OPERATION.match, builder.lines)):
-        return _build_history("a Jepsen log", builder, _log_rows(builder))
+    if file.first_line.startswith(EDN_STARTS) and not LOGGED_OPERATION.match(file.first_line):
+        return _import_rows("Jepsen's EDN", file, _edn_rows(file))
+    if LOG_ROW.fullmatch(file.first_line) or any(map(LOGGED_OPERATION.match, file.lines)):
+        return _import_rows("a Jepsen log", file, _log_rows(file))
 
-    if first_line:
-        message = "not a history. Valid formats: EDN or log of Jepsen ({:process 0, :type :invoke, ...}), or JSON."
-        raise BadInput([Diagnostic(str(path), 1, 1, "", message, excerpt(first_line), len(excerpt(first_line)))])
-    raise BadInput(f"{path}: contains no operation.")
+    message = "not a history. Valid formats: EDN or log of Jepsen ({:process 0, :type :invoke, ...}), or JSON."
+    source = excerpt(file.first_line)
+    raise BadInput([Diagnostic(str(path), 1, 1, "", message, source, len(source))])
 
 
 def imported_run_info(path: Path, operations: list[Operation]) -> RunInfo:
@@ -92,21 +97,19 @@ def imported_run_info(path: Path, operations: list[Operation]) -> RunInfo:
     )
 
 
-def _build_history(format_name: str, builder: HistoryBuilder, parsed: Iterable[RawRow]) -> ImportedHistory:
+def _import_rows(format_name: str, file: "_HistoryFile", parsed: Iterable[RawRow]) -> ImportedHistory:
     """Turn the rows of a file in the format `format_name` into a recording. Raises BadInput with all errors."""
     rows = list(parsed)
-    if not builder.diagnostics:  # A row that could not be parsed is missing, which would cause false errors in others.
-        builder.add_rows(rows)
-    if builder.diagnostics:
-        raise BadInput(sorted(builder.diagnostics, key=lambda diagnostic: diagnostic.line))
-    if not builder.operations:
-        raise BadInput(f"{builder.path}: contains no operation.")
+    file.raise_errors()  # A row that could not be parsed is missing, which would cause false errors in others.
+    built = build_history(rows, file.add_error)
+    file.raise_errors()
+    if not built.operations:
+        raise BadInput(f"{file.path}: contains no operation.")
 
-    info = imported_run_info(builder.path, builder.operations)
-    recording = Recording(info, builder.operations, faults=builder.nemesis.faults)
-    is_porcupine = any(row.has_key for row in rows) and _is_porcupine_store(builder.operations)
+    recording = Recording(imported_run_info(file.path, built.operations), built.operations, faults=built.faults)
+    is_porcupine = any(row.has_key for row in rows) and _is_porcupine_store(built.operations)
     initial = "" if is_porcupine else None
-    return ImportedHistory(format_name, recording, initial=initial, has_times=builder.has_times, notes=builder.notes)
+    return ImportedHistory(format_name, recording, initial=initial, has_times=built.has_times, notes=built.notes)
 
 
 def _is_porcupine_store(operations: list[Operation]) -> bool:
@@ -122,6 +125,31 @@ def _is_porcupine_store(operations: list[Operation]) -> bool:
 
 GZIP_MAGIC = b"\x1f\x8b"
 MAX_DECOMPRESSED_BYTES = 2_000_000_000
+
+
+class _HistoryFile:
+    """The text of a history, and the errors that were found in it so far."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.text = _read_text(path)
+        self.lines = self.text.split("\n")
+        self.first_line = next((line.strip() for line in self.lines if line.strip()), "")
+        self._diagnostics: list[Diagnostic] = []
+
+    def add_error(self, line: int, message: str, column: int = 1) -> None:
+        """Record an error. Raises BadInput once there are MAX_DIAGNOSTICS."""
+        source = excerpt(self.lines[line - 1]) if 0 < line <= len(self.lines) else ""
+        column = min(column, len(source) or 1)
+        width = len(source) - column + 1  # Underline the rest of the line.
+        self._diagnostics.append(Diagnostic(str(self.path), line, column, "", message, source, width))
+        if len(self._diagnostics) >= MAX_DIAGNOSTICS:
+            raise BadInput(self._diagnostics)
+
+    def raise_errors(self) -> None:
+        """Raise BadInput with the errors, if there are any."""
+        if self._diagnostics:
+            raise BadInput(sorted(self._diagnostics, key=lambda diagnostic: diagnostic.line))
 
 
 def _read_text(path: Path) -> str:
@@ -157,43 +185,36 @@ TRUNCATION_HINT = " The file ends in the middle of this row. To check the other 
 TOO_DEEP_MESSAGE = f"more than {MAX_DEPTH} nested collections."
 
 
-def _import_json(builder: HistoryBuilder, text: str) -> ImportedHistory:
-    """Import JSON objects, with the faults of a faults.jsonl in the same folder."""
-    imported = _build_history("JSON", builder, _json_rows(builder, text))
-    imported.recording.faults += read_rows(builder.path.with_name(FAULTS_FILE), FaultRow)
-    return imported
-
-
-def _json_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
-    first_line = next(line.strip() for line in builder.lines if line.strip())
-    has_value_per_line = first_line.startswith("{") and first_line.endswith("}")
-    entries = _json_entries_by_line(builder) if has_value_per_line else _json_entries_in_any_layout(builder, text)
+def _json_rows(file: _HistoryFile) -> Iterator[RawRow]:
+    has_value_per_line = file.first_line.startswith("{") and file.first_line.endswith("}")
+    entries = _json_entries_by_line(file) if has_value_per_line else _json_entries_in_any_layout(file)
     for line, entry in entries:
         if not isinstance(entry, dict):
-            builder.add_error(line, f"an operation must be a JSON object, not {quote(entry)}.")
+            file.add_error(line, f"an operation must be a JSON object, not {quote(entry)}.")
             continue
         index = entry.get("index")
         yield _raw_row(line, entry, index if type(index) is int else None)
 
 
-def _json_entries_by_line(builder: HistoryBuilder) -> Iterator[NumberedEntry]:
+def _json_entries_by_line(file: _HistoryFile) -> Iterator[NumberedEntry]:
     decode = msgspec.json.Decoder().decode
-    for number, source in enumerate(builder.lines, 1):
+    for number, source in enumerate(file.lines, 1):
         if not source.strip():
             continue
         try:
             entry = decode(source)
         except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
-            hint = TRUNCATION_HINT if number == len(builder.lines) else ""
-            builder.add_error(number, f"invalid row: {error}.{hint}")
+            hint = TRUNCATION_HINT if number == len(file.lines) else ""
+            file.add_error(number, f"invalid row: {error}.{hint}")
             continue
         if _is_too_deep(source, entry):
-            builder.add_error(number, TOO_DEEP_MESSAGE)
+            file.add_error(number, TOO_DEEP_MESSAGE)
         yield number, entry
 
 
-def _json_entries_in_any_layout(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
+def _json_entries_in_any_layout(file: _HistoryFile) -> Iterator[NumberedEntry]:
     """Yield the elements of a JSON list, or values that span several lines."""
+    text = file.text
     decode = json.JSONDecoder().raw_decode
     position = _skip_separator(text, 0)
     line = 1
@@ -205,19 +226,19 @@ def _json_entries_in_any_layout(builder: HistoryBuilder, text: str) -> Iterator[
             entry, position = decode(text, position)
         except (ValueError, RecursionError) as error:
             is_last = "\n" not in text[position:].strip()
-            builder.add_error(line, f"invalid JSON: {error}.{TRUNCATION_HINT if is_last else ''}")
+            file.add_error(line, f"invalid JSON: {error}.{TRUNCATION_HINT if is_last else ''}")
             return
 
         source = text[start:position]
         if _is_too_deep(source, entry):
-            builder.add_error(line, TOO_DEEP_MESSAGE)
+            file.add_error(line, TOO_DEEP_MESSAGE)
         elif "\\ud" in source.lower() and not _is_valid_unicode(entry):  # Each escaped surrogate starts with \ud.
-            builder.add_error(line, "a string contains half a character (a lone surrogate).")
+            file.add_error(line, "a string contains half a character (a lone surrogate).")
         yield line, entry
         position = _skip_separator(text, position)
 
     if text.lstrip().startswith("[") and not text.rstrip().endswith("]"):
-        builder.add_error(line, 'the list is never closed. If the file is whole, add "]".')
+        file.add_error(line, 'the list is never closed. If the file is whole, add "]".')
 
 
 def _skip_separator(text: str, position: int) -> int:
@@ -254,6 +275,8 @@ def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
     """Convert a parsed map. A separate `key` becomes part of the value: [key, value]."""
     has_key = "key" in entry
     value = [entry["key"], entry.get("value")] if has_key else entry.get("value")
+    node = entry.get("node")
+    client = entry.get("client")
     return RawRow(
         line,
         process=entry.get("process"),
@@ -263,18 +286,12 @@ def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
         time=entry.get("time"),
         error=entry.get("error"),
         index=index,
-        optional_fields=_optional_fields(entry),
+        # A tool may use these three keys in its own way, so a value of another type is ignored.
+        node=node if isinstance(node, str) else "",
+        client=client if isinstance(client, str) else "",
+        is_final=entry.get("final?", entry.get("final")) is True,
         has_key=has_key,
     )
-
-
-def _optional_fields(entry: dict[str, Any]) -> dict[str, object]:
-    """Return a row's `node`, `client` and `final`. Ignore other types, as a tool may use these keys in its own way."""
-    fields: dict[str, object] = {key: entry[key] for key in ("node", "client") if type(entry.get(key)) is str}
-    is_final = entry.get("final?", entry.get("final"))
-    if type(is_final) is bool:
-        fields["final"] = is_final
-    return fields
 
 
 # Jepsen's logs.
@@ -293,20 +310,20 @@ LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'
 """Tells operations from the logger's other lines."""
 
 
-def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
-    has_logger = any(JEPSEN_LOGGER in line for line in builder.lines)
-    for number, line in enumerate(builder.lines, 1):
+def _log_rows(file: _HistoryFile) -> Iterator[RawRow]:
+    has_logger = any(JEPSEN_LOGGER in line for line in file.lines)
+    for number, line in enumerate(file.lines, 1):
         if not line.strip() or (has_logger and not LOGGED_OPERATION.match(line)):
             continue  # Jepsen logs more than operations.
         match = LOG_ROW.fullmatch(line.strip())
         if match is None:
-            builder.add_error(number, "not a row of a Jepsen log. Expected: PROCESS :TYPE :OPERATION VALUE")
+            file.add_error(number, "not a row of a Jepsen log. Expected: PROCESS :TYPE :OPERATION VALUE")
             continue
 
         try:
             value, error = _value_and_error(match["value"] or "")
         except EdnError as invalid:
-            builder.add_error(number, f"the value cannot be read: {invalid}")
+            file.add_error(number, f"the value cannot be read: {invalid}")
             continue
         process = int(match["process"]) if match["process"].isdecimal() else match["process"]
         yield RawRow(number, process=process, type=match["type"], f=match["f"], value=value, error=error)
@@ -328,12 +345,12 @@ def _value_and_error(text: str) -> tuple[object, object]:
 # EDN.
 
 
-def _edn_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
+def _edn_rows(file: _HistoryFile) -> Iterator[RawRow]:
     # The fast parser needs one value per line. For any other text it returns None, and the full parser takes over.
-    entries = entries_by_line(builder.lines) or _edn_entries_in_any_layout(builder, text)
+    entries = entries_by_line(file.lines) or _edn_entries_in_any_layout(file)
     for line, entry in entries:
         if not isinstance(entry, dict):
-            builder.add_error(line, f"an operation is a map, and this is {quote(entry)}")
+            file.add_error(line, f"an operation is a map, and this is {quote(entry)}")
             continue
         fields = entry if "type" in entry else _without_namespaces(entry)
         yield _raw_row(line, fields, index=None)
@@ -344,7 +361,8 @@ def _without_namespaces(entry: dict[str, Any]) -> dict[str, Any]:
     return {key.rpartition("/")[2]: value for key, value in entry.items()}
 
 
-def _edn_entries_in_any_layout(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
+def _edn_entries_in_any_layout(file: _HistoryFile) -> Iterator[NumberedEntry]:
+    text = file.text
     line = 1
     start = 0
     try:
@@ -355,4 +373,4 @@ def _edn_entries_in_any_layout(builder: HistoryBuilder, text: str) -> Iterator[N
     except EdnError as error:
         line = text.count("\n", 0, error.position) + 1
         column = error.position - text.rfind("\n", 0, error.position)
-        builder.add_error(line, f"not EDN: {error}", column)
+        file.add_error(line, f"not EDN: {error}", column)

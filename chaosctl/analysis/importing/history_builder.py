@@ -11,17 +11,13 @@ For example, the two rows `ok write 1` and `ok read 1` of one client (a *process
 import difflib
 import json
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
-from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES
 from chaosctl.analysis.history.records import FaultPhase, FaultRow, Operation
-from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.text import shorten
-
-MAX_DIAGNOSTICS = 20
-"""The import stops after this many errors."""
 
 ROW_TYPES = ("invoke", "ok", "fail", "info")
 
@@ -38,8 +34,6 @@ NO_INVOCATIONS_NOTE = (
 )
 
 
-END_PREFIX = re.compile(r"(?:stop|heal|resume|restart)-?")
-START_PREFIX = re.compile(r"start-?")
 NEMESIS = "nemesis"
 """The name of Jepsen's fault process, and of a fault whose operations are plain `start` and `stop`."""
 
@@ -56,30 +50,169 @@ class RawRow:
     time: Any = None
     error: Any = None
     index: int | None = None
-    optional_fields: dict[str, Any] = field(default_factory=dict)
-    """The `node`, `client` and `final` of the operation, if the row has them."""
+    node: str = ""
+    client: str = ""
+    is_final: bool = False
     has_key: bool = False
     """Whether the row had a separate key. Then `value` is [key, value]."""
 
 
-@dataclass
-class ProcessNumbers:
+class BuiltHistory(NamedTuple):
+    """What the rows of a file have become."""
+
+    operations: list[Operation]
+    faults: list[FaultRow]
+    has_times: bool
+    """Whether every row has a valid time. Otherwise the rows are placed ROW_INTERVAL_NS apart."""
+    notes: list[str]
+    """Sentences that tell the user what had to be assumed."""
+
+
+AddError = Callable[[int, str], None]
+"""Takes the line number of an invalid row, and what is wrong with it."""
+
+
+def build_history(rows: list[RawRow], add_error: AddError) -> BuiltHistory:
+    """Fill in what the rows omit, then validate them one by one."""
+    notes = []
+    client_rows = [row for row in rows if row.process != NEMESIS]
+    if _are_transactions(client_rows):
+        if any(row.f != "txn" for row in client_rows):
+            notes.append(TRANSACTIONS_NOTE)
+        rows = [row if row.process == NEMESIS else _as_full_transaction(row) for row in rows]
+
+    if client_rows and all(row.type != "invoke" for row in client_rows):
+        notes.append(NO_INVOCATIONS_NOTE)
+        rows = _with_invocations(rows)
+
+    builder = _Builder(rows, add_error)
+    for row in rows:
+        builder.add_row(row)
+    return BuiltHistory(builder.operations, builder.nemesis.faults, builder.has_times, notes)
+
+
+class _Builder:
+    """Pairs each completion with the open invocation of its process, and gives every row an index and a time."""
+
+    def __init__(self, rows: list[RawRow], add_error: AddError) -> None:
+        self.operations: list[Operation] = []
+        self.nemesis = _NemesisLog()
+        self.has_times = all(_is_valid_time(row.time) for row in rows)
+        self._add_error = add_error
+        self._processes = _ProcessNumbers(rows)
+        self._open_invocations: dict[int, Operation] = {}
+        self._anonymous_processes: set[int] = set()
+        """An invocation without a process gets a process of its own. These are the ones that have not completed yet."""
+
+    def add_row(self, row: RawRow) -> None:
+        if row.type is None:
+            self._add_error(row.line, f"row has no type. Valid types: {', '.join(ROW_TYPES)}.")
+        elif row.type not in ROW_TYPES:
+            close_matches = difflib.get_close_matches(str(row.type), ROW_TYPES, 1)
+            hint = f'Did you mean "{close_matches[0]}"?' if close_matches else f"Valid types: {', '.join(ROW_TYPES)}."
+            self._add_error(row.line, f"unknown type {quote(row.type)}. {hint}")
+        elif row.process == NEMESIS:
+            if isinstance(row.f, str) and row.type != "invoke":  # Jepsen logs both rows of a nemesis as "info".
+                self.nemesis.add_operation(row.f, row.value, self._time_ns(row))
+        elif row.type == "invoke":
+            self._add_invocation(row)
+        else:
+            self._add_completion(row)
+
+    def _add_invocation(self, row: RawRow) -> None:
+        if not isinstance(row.f, str) or not row.f:
+            self._add_error(row.line, f"f must be the name of the operation, not {quote(row.f)}.")
+            return
+        process = self._processes.assign(_anonymous_name(row) if row.process is None else row.process)
+        if row.process is None:
+            self._anonymous_processes.add(process)
+        self._open_invocations[process] = self._add_operation(row, process, row.f)
+
+    def _add_completion(self, row: RawRow) -> None:
+        """Add a completion, if it fits the open operation of its process."""
+        process = self._find_anonymous_process(row) if row.process is None else self._processes.assign(row.process)
+        if process is None:
+            return
+        invoked = self._open_invocations.get(process)
+        if invoked is None or row.f not in (None, invoked.f):
+            started = invoked.f if invoked else "no operation"
+            self._add_error(row.line, f"process {_process_name(row.process)} completes {row.f}, but started {started}.")
+            return
+
+        del self._open_invocations[process]
+        self._anonymous_processes.discard(process)
+        completed = self._add_operation(row, process, invoked.f)
+
+        # A file may give these fields in only one of the two rows.
+        invoked.final = completed.final = invoked.final or completed.final
+        invoked.node = invoked.node or completed.node
+        completed.node = completed.node or invoked.node
+
+    def _find_anonymous_process(self, row: RawRow) -> int | None:
+        """Return the process of the only open operation that the row can complete. Otherwise report an error."""
+        candidates = [
+            process for process in self._anonymous_processes if row.f in (None, self._open_invocations[process].f)
+        ]
+        if len(candidates) == 1:
+            return candidates[0]
+        if candidates:
+            self._add_error(row.line, f"row has no process, and could complete any of {len(candidates)} operations.")
+        else:
+            self._add_error(row.line, "row has no process, and no started operation fits it.")
+        return None
+
+    def _add_operation(self, row: RawRow, process: int, f: str) -> Operation:
+        if self.operations and row.index is not None and row.index <= self.operations[-1].index:
+            previous_index = self.operations[-1].index
+            self._add_error(row.line, f"index {row.index} follows {previous_index}, but indexes must increase.")
+
+        operation = Operation(
+            index=len(self.operations) if row.index is None else row.index,
+            time=self._time_ns(row),
+            process=process,
+            type=row.type,
+            f=f,
+            value=row.value,
+            error=row.error if isinstance(row.error, list | None) else [row.error],
+            node=row.node,
+            client=row.client or self._processes.names.get(process, ""),
+            final=row.is_final,
+        )
+        self.operations.append(operation)
+        return operation
+
+    def _time_ns(self, row: RawRow) -> int:
+        """Return the row's time in nanoseconds. Times never decrease, even if the clients' clocks disagree."""
+        if not self.has_times:
+            return len(self.operations) * ROW_INTERVAL_NS
+        previous_ns = self.operations[-1].time if self.operations else -MAX_TIME_NS
+        return max(previous_ns, int(row.time))
+
+
+class _ProcessNumbers:
     """Numbers the processes that have names: downwards from -1, or from below the lowest number in the file."""
 
-    lowest: int = 0
-    numbers: dict[str, int] = field(default_factory=dict)
-    names: dict[int, str] = field(default_factory=dict)
+    def __init__(self, rows: list[RawRow]) -> None:
+        self.names: dict[int, str] = {}
+        self._numbers: dict[str, int] = {}
+        self._lowest = min([0, *(row.process for row in rows if type(row.process) is int)])
 
     def assign(self, process: object) -> int:
         """Return the number of a process. A name gets the next free one when it first appears."""
         if type(process) is int:
             return process
         name = _process_name(process)
-        if name not in self.numbers:
-            self.lowest -= 1
-            self.numbers[name] = self.lowest
-            self.names[self.lowest] = name
-        return self.numbers[name]
+        if name not in self._numbers:
+            self._lowest -= 1
+            self._numbers[name] = self._lowest
+            self.names[self._lowest] = name
+        return self._numbers[name]
+
+
+# Faults.
+
+END_PREFIX = re.compile(r"(?:stop|heal|resume|restart)-?")
+START_PREFIX = re.compile(r"start-?")
 
 
 @dataclass
@@ -136,143 +269,6 @@ class _NemesisLog:
         self.faults.append(row)
 
 
-@dataclass
-class HistoryBuilder:
-    """Collects the operations, faults and errors of one file. `lines` is its text, for error messages."""
-
-    path: Path
-    lines: list[str]
-    operations: list[Operation] = field(default_factory=list)
-    nemesis: _NemesisLog = field(default_factory=_NemesisLog)
-    diagnostics: list[Diagnostic] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
-    """Sentences that tell the user what the builder had to assume."""
-    open_invocations: dict[int, Operation] = field(default_factory=dict)
-    """The invocation that each process has not completed yet."""
-    processes: ProcessNumbers = field(default_factory=ProcessNumbers)
-    anonymous_processes: set[int] = field(default_factory=set)
-    """An invocation without a process gets a process of its own. These are the ones that have not completed yet."""
-    has_times: bool = False
-    """Whether every row has a valid time. Otherwise the rows are placed ROW_INTERVAL_NS apart."""
-
-    def add_rows(self, rows: list[RawRow]) -> None:
-        """Validate and add all rows of the file. Errors go to `diagnostics`."""
-        client_rows = [row for row in rows if not _is_nemesis(row.process)]
-        if _are_transactions(client_rows):
-            if any(row.f != "txn" for row in client_rows):
-                self.notes.append(TRANSACTIONS_NOTE)
-            rows = [row if _is_nemesis(row.process) else _as_full_transaction(row) for row in rows]
-
-        self.has_times = bool(rows) and all(_is_valid_time(row.time) for row in rows)
-        if client_rows and all(row.type != "invoke" for row in client_rows):
-            self.notes.append(NO_INVOCATIONS_NOTE)
-            rows = _with_invocations(rows)
-
-        numbered_processes = [row.process for row in rows if type(row.process) is int]
-        self.processes = ProcessNumbers(lowest=min([0, *numbered_processes]))
-        for row in rows:
-            self._add_row(row)
-
-    def add_error(self, line: int, message: str, column: int = 1) -> None:
-        """Record an error. Raises BadInput once there are MAX_DIAGNOSTICS."""
-        source = excerpt(self.lines[line - 1]) if 0 < line <= len(self.lines) else ""
-        column = min(column, len(source) or 1)
-        width = len(source) - column + 1  # Underline the rest of the line.
-        self.diagnostics.append(Diagnostic(str(self.path), line, column, "", message, source, width))
-        if len(self.diagnostics) >= MAX_DIAGNOSTICS:
-            raise BadInput(self.diagnostics)
-
-    def _add_row(self, row: RawRow) -> None:
-        if row.type is None:
-            self.add_error(row.line, f"row has no type. Valid types: {', '.join(ROW_TYPES)}.")
-        elif row.type not in ROW_TYPES:
-            close_matches = difflib.get_close_matches(str(row.type), ROW_TYPES, 1)
-            hint = f'Did you mean "{close_matches[0]}"?' if close_matches else f"Valid types: {', '.join(ROW_TYPES)}."
-            self.add_error(row.line, f"unknown type {quote(row.type)}. {hint}")
-        elif _is_nemesis(row.process):
-            if isinstance(row.f, str) and row.type != "invoke":  # Jepsen logs both rows of a nemesis as "info".
-                self.nemesis.add_operation(row.f, row.value, self._time_ns(row))
-        elif row.type == "invoke":
-            self._add_invocation(row)
-        else:
-            self._add_completion(row)
-
-    def _add_invocation(self, row: RawRow) -> None:
-        if not isinstance(row.f, str) or not row.f:
-            self.add_error(row.line, f"f must be the name of the operation, not {quote(row.f)}.")
-            return
-        process = self.processes.assign(_anonymous_name(row) if row.process is None else row.process)
-        if row.process is None:
-            self.anonymous_processes.add(process)
-        self.open_invocations[process] = self._add_operation(row, process, row.f)
-
-    def _add_completion(self, row: RawRow) -> None:
-        """Add a completion, if it fits the open operation of its process."""
-        process = self._find_anonymous_process(row) if row.process is None else self.processes.assign(row.process)
-        if process is None:
-            return
-        invoked = self.open_invocations.get(process)
-        if invoked is None or row.f not in (None, invoked.f):
-            started = invoked.f if invoked else "no operation"
-            self.add_error(row.line, f"process {_process_name(row.process)} completes {row.f}, but started {started}.")
-            return
-
-        del self.open_invocations[process]
-        self.anonymous_processes.discard(process)
-        completed = self._add_operation(row, process, invoked.f)
-
-        # A file may give these fields in only one of the two rows.
-        is_final = invoked.final or completed.final
-        invoked.final = is_final
-        completed.final = is_final
-        invoked.node = invoked.node or completed.node
-        completed.node = completed.node or invoked.node
-
-    def _find_anonymous_process(self, row: RawRow) -> int | None:
-        """Return the process of the only open operation that the row can complete. Otherwise report an error."""
-        candidates = [
-            process for process in self.anonymous_processes if row.f in (None, self.open_invocations[process].f)
-        ]
-        if len(candidates) == 1:
-            return candidates[0]
-        if candidates:
-            self.add_error(row.line, f"row has no process, and could complete any of {len(candidates)} operations.")
-        else:
-            self.add_error(row.line, "row has no process, and no started operation fits it.")
-        return None
-
-    def _add_operation(self, row: RawRow, process: int, f: str) -> Operation:
-        if self.operations and row.index is not None and row.index <= self.operations[-1].index:
-            previous_index = self.operations[-1].index
-            self.add_error(row.line, f"index {row.index} follows {previous_index}, but indexes must increase.")
-
-        optional_fields = dict(row.optional_fields)
-        if process in self.processes.names:
-            optional_fields.setdefault("client", self.processes.names[process])
-        error = row.error if isinstance(row.error, list) or row.error is None else [row.error]
-        index = len(self.operations) if row.index is None else row.index
-
-        operation = Operation(
-            index=index,
-            time=self._time_ns(row),
-            process=process,
-            type=row.type,
-            f=f,
-            value=row.value,
-            error=error,
-            **optional_fields,
-        )
-        self.operations.append(operation)
-        return operation
-
-    def _time_ns(self, row: RawRow) -> int:
-        """Return the row's time in nanoseconds. Times never decrease, even if the clients' clocks disagree."""
-        if not self.has_times:
-            return len(self.operations) * ROW_INTERVAL_NS
-        previous_ns = self.operations[-1].time if self.operations else -MAX_TIME_NS
-        return max(previous_ns, int(row.time))
-
-
 # Transactions. As in Elle, each is a list of *micro-operations* such as ["r", key, value].
 
 MICRO_OPERATION_NAMES = READS | WRITES | {"append"}
@@ -304,23 +300,6 @@ def _is_micro_operation(part: object) -> bool:
     return len(part) == MICRO_OP_LENGTH and part[0] in MICRO_OPERATION_NAMES
 
 
-# Untrusted text in error messages.
-
-MAX_EXCERPT_CHARS = 100
-MAX_QUOTE_CHARS = 40
-
-
-def quote(value: object) -> str:
-    """Return an untrusted value in a short form for an error message."""
-    return excerpt(repr(value), MAX_QUOTE_CHARS)
-
-
-def excerpt(text: str, limit: int = MAX_EXCERPT_CHARS) -> str:
-    """Shorten untrusted text to `limit` characters, and replace unprintable ones."""
-    printable = "".join(char if char.isprintable() else "?" for char in text[: limit + 1])
-    return shorten(printable, limit)
-
-
 # Rows that lack invocations, times or processes.
 
 
@@ -335,7 +314,7 @@ def _with_invocations(rows: list[RawRow]) -> list[RawRow]:
     idle_since: dict[str, int] = {}  # For each process, the position after its last completion.
     invocations_before: dict[int, list[RawRow]] = {}
     for position, row in enumerate(rows):
-        if _is_nemesis(row.process):
+        if row.process == NEMESIS:
             continue
         process = _process_name(row.process)
         earliest_position = idle_since.get(process, 0)
@@ -355,10 +334,6 @@ def _is_valid_time(time: object) -> bool:
     return type(time) is int and abs(time) < MAX_TIME_NS  # `isinstance` would accept true and false.
 
 
-def _is_nemesis(process: object) -> bool:
-    return process == NEMESIS
-
-
 def _anonymous_name(row: RawRow) -> str:
     return f"the client of line {row.line}"
 
@@ -366,3 +341,20 @@ def _anonymous_name(row: RawRow) -> str:
 def _process_name(process: object) -> str:
     """Return a name for a process that keeps 1 and "1" apart."""
     return process if isinstance(process, str) and not process.isdecimal() else json.dumps(process, default=str)
+
+
+# Untrusted text in error messages.
+
+MAX_EXCERPT_CHARS = 100
+MAX_QUOTE_CHARS = 40
+
+
+def quote(value: object) -> str:
+    """Return an untrusted value in a short form for an error message."""
+    return excerpt(repr(value), MAX_QUOTE_CHARS)
+
+
+def excerpt(text: str, limit: int = MAX_EXCERPT_CHARS) -> str:
+    """Shorten untrusted text to `limit` characters, and replace unprintable ones."""
+    printable = "".join(char if char.isprintable() else "?" for char in text[: limit + 1])
+    return shorten(printable, limit)

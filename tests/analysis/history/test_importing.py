@@ -9,8 +9,7 @@ import gzip
 
 import pytest
 
-from chaosctl.analysis.importing.formats import import_history
-from chaosctl.analysis.importing.history_builder import MAX_DIAGNOSTICS
+from chaosctl.analysis.importing.formats import MAX_DIAGNOSTICS, import_history
 from chaosctl.support.errors import BadInput
 
 EDN = """{:process 0, :type :invoke, :f :write, :value 1, :time 5}
