@@ -20,7 +20,7 @@ from chaosctl.analysis.checks.linearizability.models import Mutex, ReentrantMute
 from chaosctl.analysis.history.balances import opening_balances
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, FALLBACK_CHECKS, HISTORY_CHECKS
+from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HISTORY_CHECKS
 from chaosctl.analysis.importing.formats import import_history
 from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistory, prepare_history, values_by_key_text
 from chaosctl.analysis.verdict.decide import judge_check
@@ -88,7 +88,7 @@ def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
     if history.data_type == "bank" and _can_check_transfers(history.recording):
         names = BANK_CHECKS
     results = {name: _run_check(name, history) for name in names}
-    fallback = FALLBACK_CHECKS.get(history.data_type)
+    fallback = DATA_TYPES[history.data_type].fallback_check
     if fallback and not any(check.result == Verdict.PASS for check in results.values()):
         results[fallback] = _run_check(fallback, history)
     return results

@@ -2,13 +2,13 @@
 
 A history of `enqueue` and `dequeue` is a "queue". But the names of operations are not always enough: "list-append" and
 "rw-register" both have only `txn`. So each entry of DATA_TYPES, at the end of this file, also tests the values.
-
-A lock needs one more step before its check: `with_owners` brings its values into one form.
+The entry has all else that differs by type: its checks, its model, and the form of its initial value.
 
 Messages for the user say "model" for a data type, as the option does.
 """
 
 from collections.abc import Callable, Collection, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -41,76 +41,34 @@ MAX_SUGGESTED_TYPES = 3
 BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")
 
 
-TRANSACTION_TYPES = ("list-append", "rw-register", "long-fork")
-"""The data types that are checked for isolation levels."""
-
-OBJECT_MODELS: dict[str, type[Model]] = {
-    **MODELS,
-    "owner-aware-mutex": OwnerAwareMutex,
-    "reentrant-mutex": ReentrantMutex,
-}
-"""The data types that have a `Model`, which says how one object behaves if operations come one at a time.
-
-The two added mutexes expect a history prepared by `with_owners`.
-"""
-
-FALLBACK_CHECKS = {"set": "set-full", "counter": "counter-sums", "long-fork": "long-fork"}
-"""A weaker check to add if the default does not pass: the system may promise less, or the search may give up."""
-
-EXPECTED_VALUES = {
-    **dict.fromkeys(("long-fork", "multi-register", "rw-register"), 'a list of ["r" or "w", key, value] as value'),
-    "list-append": 'a list of ["r" or "append", key, value] as value',
-    **dict.fromkeys(("register", "cas-register"), "cas [old, new]"),
-    **dict.fromkeys(("set", "log", "broadcast"), "reads that return lists"),
-    **dict.fromkeys(("queue", "drained-queue"), "drains that return lists"),
-    "counter": "whole numbers",
-    "kv": "text",
-    "bank": "transfer {from, to, amount} and read {account: balance}",
-    "kafka": "Maelstrom's form of keys, offsets and messages",
-}
-"""The values that a data type requires, for error messages."""
-
-
-class Signature(NamedTuple):
-    """The types of an operation's argument and result, for `msgspec.convert`."""
-
-    argument: type
-    result: type = object
-
-
-KAFKA_SIGNATURES = {
-    "send": Signature(tuple[str, Any], int),
-    "poll": Signature(dict[str, int], dict[str, list[tuple[int, Any]]]),
-    "commit_offsets": Signature(dict[str, int]),
-    "list_committed_offsets": Signature(list[str], dict[str, int]),
-}
-"""The operations on a Kafka-style log."""
-
-# Field names in chaosctl's histories and in those of Jepsen's Hazelcast tests.
-OWNER_FIELDS = ("owner", "client")
-
-TOKEN_FIELDS = ("token", "fence")
-
-
 CallsPredicate = Callable[[list[Call]], bool]
-
-
-def _always(_calls: list[Call]) -> bool:
-    return True
 
 
 @dataclass(frozen=True, kw_only=True)
 class DataType:
     """A data type that a history may exercise, and the checks that apply to it."""
 
-    operations: frozenset[str]
+    operations: AbstractSet[str]
     checks: tuple[str, ...]
     """The checks that --check may name."""
     default_checks: tuple[str, ...]
-    fits: CallsPredicate = _always
+    fallback_check: str | None = None
+    """A weaker check to add if the default does not pass: the system may promise less, or the search may give up."""
+    model: type[Model] | None = None
+    """How one object behaves if operations come one at a time."""
+    fits: CallsPredicate = lambda _calls: True
     """Whether the values of the calls have the right shape."""
-    is_likely: CallsPredicate = _always
+    is_likely: CallsPredicate = lambda _calls: True
     """Whether to assume this data type if it fits and the user names no model."""
+    prepare: Callable[[Recording], Recording] = lambda recording: recording
+    """Brings the values into the form that the model expects."""
+    accepts_initial: Callable[[object], bool] = lambda _value: False
+    """Whether --initial may give an object this value."""
+
+    @property
+    def is_transactional(self) -> bool:
+        """Whether each operation is a transaction, which names its keys itself."""
+        return self.operations == {"txn"}
 
 
 def choose_data_type(path: Path, calls: list[Call], requested: str | None, checks: Sequence[str]) -> str:
@@ -141,7 +99,7 @@ def _require_support(check: str, type_name: str) -> None:
     """Raise BadInput unless a check applies to this data type."""
     supported = [name for name, data_type in DATA_TYPES.items() if check in data_type.checks]
     if type_name not in supported:
-        what = "transactions on lists or registers" if type_name in TRANSACTION_TYPES else type_name
+        what = "transactions on lists or registers" if "isolation" in DATA_TYPES[type_name].checks else type_name
         raise BadInput(f"--check: {check} does not support {what}. It supports: {', '.join(supported)}.")
 
 
@@ -150,6 +108,20 @@ def _why_it_does_not_fit(name: str, operations: set[str]) -> str:
     if unsupported := sorted(operations - supported):
         return f"model {name} does not support {', '.join(unsupported)}. Valid: {', '.join(sorted(supported))}."
     return f"the values of the history do not fit model {name}."
+
+
+EXPECTED_VALUES = {
+    **dict.fromkeys(("long-fork", "multi-register", "rw-register"), 'a list of ["r" or "w", key, value] as value'),
+    "list-append": 'a list of ["r" or "append", key, value] as value',
+    **dict.fromkeys(("register", "cas-register"), "cas [old, new]"),
+    **dict.fromkeys(("set", "log", "broadcast"), "reads that return lists"),
+    **dict.fromkeys(("queue", "drained-queue"), "drains that return lists"),
+    "counter": "whole numbers",
+    "kv": "text",
+    "bank": "transfer {from, to, amount} and read {account: balance}",
+    "kafka": "Maelstrom's form of keys, offsets and messages",
+}
+"""The values that a data type requires, for error messages."""
 
 
 def _why_none_fits(operations: set[str]) -> str:
@@ -171,13 +143,17 @@ def _why_none_fits(operations: set[str]) -> str:
 
 # The owners and tokens of a lock.
 
+# Field names in chaosctl's histories and in those of Jepsen's Hazelcast tests.
+OWNER_FIELDS = ("owner", "client")
+TOKEN_FIELDS = ("token", "fence")
 
-def has_named_owners(calls: list[Call]) -> bool:
+
+def _has_named_owners(calls: list[Call]) -> bool:
     """Return whether answers or requests say who owns a lock."""
     return any(_first_field(call, OWNER_FIELDS) is not None for call in calls)
 
 
-def with_owners(recording: Recording) -> Recording:
+def _with_owners(recording: Recording) -> Recording:
     """Return the history with each value as [owner, token], the form that `OwnerAwareMutex` expects.
 
     A call that names no owner gets the last one that its process names. If no call of the whole history names an
@@ -220,25 +196,7 @@ def _first_field(call: Call, names: tuple[str, ...]) -> Any:
     return None
 
 
-# The data types, and the tests for the shape of their values.
-
-
-def _object_type(name: str, model: type[Model]) -> DataType:
-    """Return the data type for a sequential specification."""
-    checks = ["linearizable"]
-    if issubclass(model, Register | KeyValue):
-        checks += SESSION_CHECKS
-    elif name in FALLBACK_CHECKS:
-        checks.append(FALLBACK_CHECKS[name])
-    elif name == "queue":
-        checks += QUEUE_CHECKS
-    default_checks = ("linearizable", "total-queue") if name == "queue" else ("linearizable",)
-    return DataType(
-        operations=model.operations,
-        fits=lambda calls: fits_model(model(), calls),
-        checks=tuple(checks),
-        default_checks=default_checks,
-    )
+# Tests for the shape of values.
 
 
 def _has_micro_operations(calls: list[Call], names: Collection[str]) -> bool:
@@ -261,6 +219,22 @@ def _reads_return_lists(calls: list[Call]) -> bool:
     return all(isinstance(call.result, list | None) for call in calls if call.invoked.f in ("read", "drain"))
 
 
+class Signature(NamedTuple):
+    """The types of an operation's argument and result, for `msgspec.convert`."""
+
+    argument: type
+    result: type = object
+
+
+KAFKA_SIGNATURES = {
+    "send": Signature(tuple[str, Any], int),
+    "poll": Signature(dict[str, int], dict[str, list[tuple[int, Any]]]),
+    "commit_offsets": Signature(dict[str, int]),
+    "list_committed_offsets": Signature(list[str], dict[str, int]),
+}
+"""The operations on a Kafka-style log."""
+
+
 def _is_kafka(calls: list[Call]) -> bool:
     """Return whether the values are keys, offsets and messages."""
     try:
@@ -279,6 +253,8 @@ def _is_long_fork(calls: list[Call]) -> bool:
 
     There, each transaction writes one new key or only reads, and at least one reads several keys.
     """
+    if not fits_model(MultiRegister(), calls):
+        return False
     written_keys = []
     longest_read = 0
     for call in calls:
@@ -292,52 +268,85 @@ def _is_long_fork(calls: list[Call]) -> bool:
     return longest_read > 1 and len(set(written_keys)) == len(written_keys)
 
 
-def _transaction_type(fits: CallsPredicate, more_checks: tuple[str, ...] = ()) -> DataType:
+# The data types.
+
+
+def _object_type(model: type[Model], *other_checks: str, fallback_check: str | None = None) -> DataType:
     return DataType(
-        operations=frozenset({"txn"}),
-        fits=fits,
-        checks=("isolation", *LEVELS, *more_checks),
-        default_checks=("strict-serializable",),
+        operations=model.operations,
+        checks=("linearizable", *other_checks),
+        default_checks=("linearizable",),
+        fallback_check=fallback_check,
+        model=model,
+        fits=lambda calls: fits_model(model(), calls),
+        accepts_initial=lambda value: model is MultiRegister or model().accepts("read", value),
     )
 
 
-def _lock_type(is_likely: CallsPredicate) -> DataType:
-    return DataType(
-        operations=Mutex.operations, checks=("linearizable",), default_checks=("linearizable",), is_likely=is_likely
-    )
+def _lock_type(model: type[Model], is_likely: CallsPredicate) -> DataType:
+    """Any values fit a lock with owners, because `_with_owners` rewrites them."""
+    return replace(_object_type(model), fits=lambda _calls: True, is_likely=is_likely, prepare=_with_owners)
 
 
-def _type_with_one_check(check: str, operations: Collection[str], fits: CallsPredicate = _always) -> DataType:
-    return DataType(operations=frozenset(operations), fits=fits, checks=(check,), default_checks=(check,))
+def _is_list(value: object) -> bool:
+    return isinstance(value, list)
 
+
+ISOLATION_CHECKS = ("isolation", *LEVELS)
+
+RW_REGISTER = DataType(
+    operations={"txn"},
+    checks=(*ISOLATION_CHECKS, "long-fork"),
+    default_checks=("strict-serializable",),
+    fits=lambda calls: _has_micro_operations(calls, (*READS, *WRITES)),
+    accepts_initial=lambda _value: True,
+)
 
 DATA_TYPES = {
-    "long-fork": _transaction_type(
-        lambda calls: fits_model(MultiRegister(), calls) and _is_long_fork(calls), more_checks=("long-fork",)
-    ),
-    "owner-aware-mutex": _lock_type(is_likely=has_named_owners),
+    "long-fork": replace(RW_REGISTER, fits=_is_long_fork, fallback_check="long-fork"),
+    "owner-aware-mutex": _lock_type(OwnerAwareMutex, is_likely=_has_named_owners),
     # We never assume that a lock is reentrant. If it is not, an owner that acquires it twice has found a bug.
-    "reentrant-mutex": _lock_type(is_likely=lambda _calls: False),
-    **{name: _object_type(name, model) for name, model in MODELS.items()},
+    "reentrant-mutex": _lock_type(ReentrantMutex, is_likely=lambda _calls: False),
+    "register": _object_type(Register, *SESSION_CHECKS),
+    "cas-register": _object_type(Register, *SESSION_CHECKS),
+    "multi-register": _object_type(MultiRegister),
+    "kv": _object_type(KeyValue, *SESSION_CHECKS),
+    "mutex": _object_type(Mutex),
+    "queue": replace(_object_type(MODELS["queue"], *QUEUE_CHECKS), default_checks=("linearizable", "total-queue")),
+    "set": _object_type(MODELS["set"], "set-full", fallback_check="set-full"),
+    "counter": _object_type(MODELS["counter"], "counter-sums", fallback_check="counter-sums"),
+    "log": _object_type(MODELS["log"]),
     "drained-queue": DataType(
         operations=MODELS["queue"].operations | {"drain"},
-        fits=_reads_return_lists,
         checks=QUEUE_CHECKS,
         default_checks=("total-queue",),
+        fits=_reads_return_lists,
+        accepts_initial=_is_list,
     ),
-    "list-append": _transaction_type(lambda calls: _has_micro_operations(calls, (*READS, "append"))),
-    "rw-register": _transaction_type(
-        lambda calls: _has_micro_operations(calls, (*READS, *WRITES)), more_checks=("long-fork",)
+    "list-append": DataType(
+        operations={"txn"},
+        checks=ISOLATION_CHECKS,
+        default_checks=("strict-serializable",),
+        fits=lambda calls: _has_micro_operations(calls, (*READS, "append")),
+        accepts_initial=_is_list,
     ),
-    "broadcast": _type_with_one_check("set-full", operations={"broadcast", "read"}, fits=_reads_return_lists),
-    "unique-ids": _type_with_one_check("unique-ids", operations={"generate"}),
-    "echo": _type_with_one_check("echo", operations={"echo"}),
-    "kafka": _type_with_one_check("kafka", operations=KAFKA_SIGNATURES.keys(), fits=_is_kafka),
+    "rw-register": RW_REGISTER,
+    "broadcast": DataType(
+        operations={"broadcast", "read"},
+        checks=("set-full",),
+        default_checks=("set-full",),
+        fits=_reads_return_lists,
+        accepts_initial=_is_list,
+    ),
+    "unique-ids": DataType(operations={"generate"}, checks=("unique-ids",), default_checks=("unique-ids",)),
+    "echo": DataType(operations={"echo"}, checks=("echo",), default_checks=("echo",)),
+    "kafka": DataType(operations=set(KAFKA_SIGNATURES), checks=("kafka",), default_checks=("kafka",), fits=_is_kafka),
     "bank": DataType(
-        operations=frozenset({"transfer", "read"}),
-        fits=_is_bank,
+        operations={"transfer", "read"},
         checks=BANK_CHECKS,
         default_checks=("conservation", "no-overdraft"),
+        fits=_is_bank,
+        accepts_initial=lambda value: type(value) is int,  # Not isinstance, which would accept true.
     ),
 }
 """The choices of --model. Order matters: detection picks the first that fits."""

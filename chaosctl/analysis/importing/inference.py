@@ -22,7 +22,7 @@ from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import END_OF_TIME, Operation
-from chaosctl.analysis.importing.data_types import OBJECT_MODELS, TRANSACTION_TYPES, choose_data_type, with_owners
+from chaosctl.analysis.importing.data_types import DATA_TYPES, choose_data_type
 from chaosctl.analysis.importing.formats import ImportedHistory
 from chaosctl.support.errors import BadInput
 
@@ -74,15 +74,11 @@ def prepare_history(path: Path, imported: ImportedHistory, options: HistoryOptio
     calls = calls_of(recording)
 
     data_type = choose_data_type(path, calls, options.data_type, options.checks)
-    model = OBJECT_MODELS[data_type]() if data_type in OBJECT_MODELS else None
+    model = _make_model(path, calls, data_type, options)
     assumptions = [] if options.data_type else [f"the model is {data_type} (change with --model)"]
-
-    if model is not None:
-        model.keyed = options.keyed
+    if model is not None and options.keyed is None:
         assumptions += _key_assumptions(calls, model)
-    _require_valid_keyed_option(path, calls, data_type, model, options)
-    if isinstance(model, OwnerAwareMutex):
-        recording = with_owners(recording)
+    recording = DATA_TYPES[data_type].prepare(recording)
     is_keyed = model is not None and has_keys(calls, model)
 
     history = PreparedHistory(recording, data_type, model, is_keyed=is_keyed, notes=notes, assumptions=assumptions)
@@ -136,17 +132,23 @@ def _with_writes_as_adds(recording: Recording) -> Recording:
 # Keys.
 
 
-def _require_valid_keyed_option(
-    path: Path, calls: list[Call], data_type: str, model: Model | None, options: HistoryOptions
-) -> None:
-    """Raise BadInput if --keyed or --no-keyed contradicts the model or the values."""
+def _make_model(path: Path, calls: list[Call], data_type: str, options: HistoryOptions) -> Model | None:
+    """Return the data type's model, if any. Raises BadInput if --keyed or --no-keyed contradicts it or the values."""
+    model_class = DATA_TYPES[data_type].model
+    model = model_class() if model_class else None
     if options.keyed and not _can_be_keyed(model):
         raise BadInput(f"--keyed: the values of model {data_type} cannot be [key, value].")
-    if options.keyed is None or model is None or _fits_keys(calls, model):
-        return
-    if options.keyed:
+    if model is None:
+        return None
+
+    model.keyed = options.keyed
+    if options.keyed is None or isinstance(model, Mutex):  # Any value can name a lock.
+        return model
+    if options.keyed and not (arguments_look_keyed(calls) and fits_model(model, calls)):
         raise BadInput(f"{path}: --keyed: not every value is [key, value].")
-    raise BadInput(f"{path}: --no-keyed: model {data_type} has no lists.")
+    if not options.keyed and not fits_model(model, calls):
+        raise BadInput(f"{path}: --no-keyed: model {data_type} has no lists.")
+    return model
 
 
 def _can_be_keyed(model: Model | None) -> bool:
@@ -157,18 +159,9 @@ def _can_be_keyed(model: Model | None) -> bool:
     return model is not None and not isinstance(model, MultiRegister | OwnerAwareMutex)
 
 
-def _fits_keys(calls: list[Call], model: Model) -> bool:
-    """Return whether the values are as --keyed or --no-keyed says."""
-    if isinstance(model, Mutex):
-        return True  # Any value can name a lock.
-    if model.keyed and not arguments_look_keyed(calls):
-        return False
-    return fits_model(model, calls)
-
-
 def _key_assumptions(calls: list[Call], model: Model) -> list[str]:
-    """Describe how keys were inferred, unless the user chose --keyed or --no-keyed."""
-    if model.keyed is not None or not _can_be_keyed(model):
+    """Describe how keys were inferred."""
+    if not _can_be_keyed(model):
         return []
     if isinstance(model, Mutex):
         if all(call.invoked.value is None for call in calls):
@@ -187,8 +180,8 @@ def _assume_initial_values(history: PreparedHistory, calls: list[Call]) -> None:
 
     Otherwise we only remember them in `history`. If a check fails, they become a hint to use --initial.
     """
-    history.unwritten_values = infer_initial_values(calls, keyed=history.is_keyed)
-    if not history.unwritten_values or history.data_type not in (*TRANSACTION_TYPES, "multi-register"):
+    history.unwritten_values = _infer_initial_values(calls, keyed=history.is_keyed)
+    if not history.unwritten_values or not DATA_TYPES[history.data_type].is_transactional:
         return
     recording = history.recording
     recording.info = msgspec.structs.replace(recording.info, initial_by_key=history.unwritten_values)
@@ -205,11 +198,12 @@ def _with_initial_values(history: PreparedHistory, initial_json: str) -> RunInfo
     except ValueError as error:
         raise BadInput(f"--initial: invalid JSON: {error}") from error
 
-    has_many_objects = history.is_keyed or history.data_type in (*TRANSACTION_TYPES, "multi-register", "bank")
+    data_type = DATA_TYPES[history.data_type]
+    has_many_objects = history.is_keyed or data_type.is_transactional or history.data_type == "bank"
     is_by_key = has_many_objects and isinstance(initial, dict)
     values = initial.values() if is_by_key else [initial]
     for value in values:
-        if not _is_valid_initial(history.data_type, history.model, value):
+        if not data_type.accepts_initial(value):
             raise BadInput(
                 f"--initial: {value_text(value)} is not a valid initial value for model {history.data_type}."
             )
@@ -219,17 +213,7 @@ def _with_initial_values(history: PreparedHistory, initial_json: str) -> RunInfo
     return msgspec.structs.replace(history.recording.info, initial=initial)
 
 
-def _is_valid_initial(data_type: str, model: Model | None, value: object) -> bool:
-    if data_type in ("broadcast", "drained-queue", "list-append"):
-        return isinstance(value, list)
-    if data_type in ("unique-ids", "echo", "kafka"):
-        return False  # These data types take no initial value.
-    if data_type == "bank":
-        return type(value) is int  # Not isinstance, which would accept true.
-    return model is None or isinstance(model, MultiRegister) or model.accepts("read", value)
-
-
-def infer_initial_values(calls: list[Call], *, keyed: bool = False) -> dict[str, Any]:
+def _infer_initial_values(calls: list[Call], *, keyed: bool) -> dict[str, Any]:
     """Return the initial values that the reads reveal, by `str(key)`.
 
     The calls are transactions, or reads, writes and compare-and-sets of registers. With `keyed`, there are several
