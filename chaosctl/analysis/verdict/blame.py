@@ -31,10 +31,12 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
     is_about_data = result.result is Verdict.FAIL and result.rank is not Rank.PROGRESS  # `progress` names its fault.
     if not (is_about_data and result.evidence and events_of(recording, StepEnded)):
         return result
-    if final_reading(recording) is None:
-        fault = _last_fault_before(_first_wrong_answer_ns(result, recording), recording)
-    else:
+    if final_reading(recording) is not None:  # The check has judged the effects of an application.
         fault = _fault_of_effects(result, recording)
+    else:
+        cited_ns = _cited_answer_ns(result, recording)
+        wrong_ns = _first_missing_read_ns(recording) if cited_ns is None else cited_ns
+        fault = None if wrong_ns is None else _last_fault_before(wrong_ns, recording)
     if fault is None:
         return result
     first, *others = result.evidence
@@ -45,8 +47,8 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
     )
 
 
-def _last_fault_before(time_ns: int | None, recording: Recording) -> FaultPeriod | None:
-    earlier = [fault for fault in Phases.of(recording).faults if time_ns is not None and fault.start_ns <= time_ns]
+def _last_fault_before(time_ns: int, recording: Recording) -> FaultPeriod | None:
+    earlier = [fault for fault in Phases.of(recording).faults if fault.start_ns <= time_ns]
     return earlier[-1] if earlier else None
 
 
@@ -66,17 +68,19 @@ def _fault_of_effects(result: CheckResult, recording: Recording) -> FaultPeriod 
     return None
 
 
-def _first_wrong_answer_ns(result: CheckResult, recording: Recording) -> int | None:
-    """Return when a client got the answer that shows the damage. Final reads, after all faults, do not tell."""
+def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
+    """Return when a client got the wrong answer that the check cites. Final reads, after all faults, do not tell."""
     if result.contradiction is not None:
         (wrong,) = (call for call in calls_of(recording) if call.invoked.index == result.contradiction.stuck)
-        if not wrong.invoked.final:
-            return wrong.ended_ns
-    else:
-        times_ns = [evidence.time_ns for evidence in result.evidence if evidence.time_ns is not None]
-        if times_ns and result.overdue is None and max(times_ns) < recording.info.end_ns:
-            return max(times_ns)
+        return None if wrong.invoked.final else wrong.ended_ns
+    times_ns = [evidence.time_ns for evidence in result.evidence if evidence.time_ns is not None]
+    if times_ns and result.overdue is None and max(times_ns) < recording.info.end_ns:
+        return max(times_ns)
+    return None
 
+
+def _first_missing_read_ns(recording: Recording) -> int | None:
+    """Return when a read first missed a lost write that no later read returned, unless that was a final read."""
     visibility = visibility_of(recording)
-    missing_reads = (reads[0] for write, reads in vanished_writes(visibility.reads).items() if write in visibility.lost)
-    return min((read.call.ended_ns for read in missing_reads if not read.call.invoked.final), default=None)
+    first_reads = [reads[0] for write, reads in vanished_writes(visibility.reads).items() if write in visibility.lost]
+    return min((read.call.ended_ns for read in first_reads if not read.call.invoked.final), default=None)

@@ -14,12 +14,11 @@ messages.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.downtimes import nodes_down_at
-from chaosctl.analysis.history.event_types import RecordedEvent
 from chaosctl.analysis.history.event_types.runner import (
     CommandFailed,
     Exited,
@@ -45,7 +44,7 @@ from chaosctl.analysis.verdict.advice import (
     unmatched_answers_clause,
 )
 from chaosctl.analysis.verdict.machine import describe_busy_machine
-from chaosctl.analysis.verdict.steady_state import why_not_steady, why_unavailable
+from chaosctl.analysis.verdict.steady_state import why_not_steady
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
@@ -62,23 +61,7 @@ START_ADVICE = {
     "count from time 0": "Use when.nth alone, without `at` or `after`",
     "it follows": "Let that fault end earlier, or raise duration",
 }
-"""How to start a fault, by words in the reason that the schedule has logged."""
-
-_Event = TypeVar("_Event", bound=RecordedEvent)
-
-
-class _ProblemText(NamedTuple):
-    explanation: str
-    advice: str
-
-
-NODE_PROBLEMS: dict[type[Problem], _ProblemText] = {
-    InboxFull: _ProblemText(
-        "its inbox overflowed, and messages were dropped that no fault had dropped", "Halve {load_key}."
-    ),
-    NoInitOk: _ProblemText("it did not answer init", "Answer with init_ok, and flush stdout."),
-}
-"""The events that make a run unknown."""
+"""How to start a fault, by words in the `why` of its row "never". `faults/schedule.py` and `triggers.py` write those."""
 
 
 class CoverageGap(NamedTuple):
@@ -86,6 +69,11 @@ class CoverageGap(NamedTuple):
 
     cause: str
     text: str
+
+    @property
+    def disturbance(self) -> str:
+        """The text if it is about a busy machine, and otherwise empty."""
+        return self.text if self.cause == BUSY_MACHINE else ""
 
 
 def coverage_gaps(recording: Recording) -> list[CoverageGap]:
@@ -97,7 +85,7 @@ def coverage_gaps(recording: Recording) -> list[CoverageGap]:
     untested_gaps = [
         *_gaps("nothing-finished", _why_nothing_finished(recording)),
         *_gaps_of_ineffective_faults(recording),
-        *_gaps("unsteady", why_unavailable(recording) or why_not_steady(recording)),
+        *_gaps("unsteady", why_not_steady(recording)),
     ]
     if not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
         untested_gaps = _gaps("never-succeeded", _why_never_succeeded(recording))
@@ -112,7 +100,7 @@ def coverage_gaps(recording: Recording) -> list[CoverageGap]:
     return [
         *_gaps(SIMULATION_LIMIT, (f"{event.why}." for event in events_of(recording, LimitReached))),
         *_gaps("own-bug", _describe_bugs_in_chaosctl(recording)),
-        *_gaps("bypassed-network", _describe_bypassed_network(recording)),
+        *_gaps("bypassed-network", (event.why for event in _first_per_node(recording, PastNetwork))),
         *_gaps("command-failed", failed_commands),
         *machine_gaps,
         *node_gaps,
@@ -121,26 +109,24 @@ def coverage_gaps(recording: Recording) -> list[CoverageGap]:
     ]
 
 
+def _delays_may_explain_gaps(recording: Recording) -> bool:
+    """Return whether a busy machine could explain a gap in coverage.
+
+    If chaosctl knows the timeouts of the system, every delay that it recorded can have changed the run. Otherwise a
+    delay explains only operations that timed out or were never sent. It does not explain why a node refused one.
+    """
+    if not recording.complete:
+        return False  # The interrupt is the better explanation.
+    if recording.info.knows_timeouts or not recording.operations:
+        return True
+    return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
+
+
 def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
     return [CoverageGap(cause, text) for text in texts]
 
 
-# Operations and faults that tested nothing.
-
-
-def _why_nothing_finished(recording: Recording) -> Iterator[str]:
-    """Yield a reason if the clients sent nothing, or got no definite answer."""
-    rows = [row for row in recording.operations if not row.final]
-    if not rows:
-        advice = advice_for_more_operations(recording)
-        if recording.info.is_scripted:  # A step with `at` is always sent.
-            advice = "Change `when` in workload.script."
-        # If the run was interrupted, the workload is not to blame.
-        yield f"Clients sent no operation. {advice}" if recording.complete else "Clients sent no operation."
-    elif not any(row.type in ("ok", "fail") for row in rows):
-        unmatched = unmatched_answers_clause(recording)
-        advice = IN_REPLY_TO_ADVICE if unmatched else advice_on_failures(recording, calls_of(recording))
-        yield f"No operation finished{unmatched}. {advice}"
+# Faults that tested nothing.
 
 
 def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
@@ -203,6 +189,24 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     return rows[0].kind == "partition" and any(row.cuts for row in applied)
 
 
+# Operations that tested nothing.
+
+
+def _why_nothing_finished(recording: Recording) -> Iterator[str]:
+    """Yield a reason if the clients sent nothing, or got no definite answer."""
+    rows = [row for row in recording.operations if not row.final]
+    if not rows:
+        advice = advice_for_more_operations(recording)
+        if recording.info.is_scripted:  # A step with `at` is always sent.
+            advice = "Change `when` in workload.script."
+        # If the run was interrupted, the workload is not to blame.
+        yield f"Clients sent no operation. {advice}" if recording.complete else "Clients sent no operation."
+    elif not any(row.type in ("ok", "fail") for row in rows):
+        unmatched = unmatched_answers_clause(recording)
+        advice = IN_REPLY_TO_ADVICE if unmatched else advice_on_failures(recording, calls_of(recording))
+        yield f"No operation finished{unmatched}. {advice}"
+
+
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
     if events_of(recording, TrialEnded, ScenarioLearned):
@@ -233,33 +237,19 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
     return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
 
 
-def _delays_may_explain_gaps(recording: Recording) -> bool:
-    """Return whether a busy machine could explain a gap in coverage.
-
-    If chaosctl knows the timeouts of the system, every delay that it recorded can have changed the run. Otherwise a
-    delay explains only operations that timed out or were never sent. It does not explain why a node refused one.
-    """
-    if not recording.complete:
-        return False  # The interrupt is the better explanation.
-    if recording.info.knows_timeouts or not recording.operations:
-        return True
-    return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
-
-
 # Runs that did not go as planned.
 
 
 def _why_incomplete(recording: Recording) -> Iterator[str]:
-    if not recording.complete:
-        yield " ".join(["The recording is incomplete.", *_describe_unfinished_startup(recording), *recording.notes])
-
-
-def _describe_unfinished_startup(recording: Recording) -> Iterator[str]:
-    """Yield a sentence if the run ended before all nodes were ready."""
+    """Yield a reason if the run was interrupted."""
+    if recording.complete:
+        return
+    sentences = ["The recording is incomplete."]
     started = {event.node for event in events_of(recording, Started)}
     ready = {event.node for event in events_of(recording, Ready)}
     if not started <= ready:
-        yield f"It ended when {len(started & ready)} of {len(started)} nodes had started."
+        sentences.append(f"It ended when {len(started & ready)} of {len(started)} nodes had started.")
+    yield " ".join(sentences + recording.notes)
 
 
 def _describe_bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
@@ -273,26 +263,25 @@ def _describe_bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
         yield f"A bug in chaosctl ended {first.node} {at_time(first.time)}{repeats}: {bug}"
 
 
-def _describe_bypassed_network(recording: Recording) -> Iterator[str]:
-    """Yield which nodes of a service had connections that no partition could separate, or had none at all."""
-    for event in _first_per_node(events_of(recording, PastNetwork)):
-        yield event.why
-
-
 def _describe_node_problems(recording: Recording) -> Iterator[str]:
-    """Yield a reason for the first time that each node had each of NODE_PROBLEMS."""
-    for problem, (explanation, advice) in NODE_PROBLEMS.items():
-        for event in _first_per_node(events_of(recording, problem)):
-            if problem is NoInitOk and event.incarnation > 0:
-                continue  # A restarted node gets more time to answer. If it never does, the check `progress` fails.
-            detail = f" ({event.why})" if event.why else ""
-            remedy = advice.format(load_key=load_key(recording))
-            yield f"{event.node}: {explanation}, first {at_time(event.time)}{detail}. {remedy}"
+    """Yield a reason for each node that lost messages in its inbox, or never started."""
+
+    def describe(event: Problem, what: str, advice: str) -> str:
+        detail = f" ({event.why})" if event.why else ""
+        return f"{event.node}: {what}, first {at_time(event.time)}{detail}. {advice}"
+
+    for event in _first_per_node(recording, InboxFull):
+        overflow = "its inbox overflowed, and messages were dropped that no fault had dropped"
+        yield describe(event, overflow, f"Halve {load_key(recording)}.")
+    for event in _first_per_node(recording, NoInitOk):
+        # A restarted node gets more time to answer. If it never does, the check `progress` fails.
+        if event.incarnation == 0:
+            yield describe(event, "it did not answer init", "Answer with init_ok, and flush stdout.")
 
 
-def _first_per_node(events: Sequence[_Event]) -> list[_Event]:
-    """Return the first event of each node, ordered by the name of the node."""
-    first_events: dict[str, _Event] = {}
-    for event in events:
+def _first_per_node(recording: Recording, problem: type[Problem]) -> list[Problem]:
+    """Return the first such problem of each node, ordered by the name of the node."""
+    first_events: dict[str, Problem] = {}
+    for event in events_of(recording, problem):
         first_events.setdefault(event.node, event)
     return [first_events[node] for node in sorted(first_events)]

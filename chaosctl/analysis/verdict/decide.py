@@ -21,7 +21,7 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
 from chaosctl.analysis.verdict.blame import with_blamed_fault
-from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
+from chaosctl.analysis.verdict.coverage import coverage_gaps
 from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.analysis.verdict.machine import describe_busy_machine, describe_disturbance
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
@@ -42,43 +42,36 @@ def judge(
     """
     checks = _judge_checks(recording, expect, check_names)
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)
-    doubts = _coverage_reasons(recording)  # Why the run may have tested nothing.
+    # A doubt is a reason why the run may have tested nothing.
+    doubts = [_Reason(gap.text, gap.disturbance, gap.cause) for gap in coverage_gaps(recording)]
     if not checks and not thresholds:
         text = "Nothing was checked. Name checks or thresholds in [expect]."
         doubts.insert(0, _Reason(text, cause="nothing-checked"))
 
-    verdicts = [check.result for check in checks.values()]
-    verdicts += [threshold.result for threshold in thresholds]
-    if doubts:
-        verdicts.append(Verdict.UNKNOWN)
-    verdict = Verdict.worst(verdicts)
+    verdicts = [check.result for check in checks.values()] + [threshold.result for threshold in thresholds]
+    verdict = Verdict.worst([*verdicts, Verdict.UNKNOWN if doubts else Verdict.PASS])
 
     ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
     if verdict is Verdict.UNKNOWN:
         doubts = _with_overriding_reason(doubts, recording, ordered_checks)
-
+    reason = _main_reason(verdict, ordered_checks, thresholds, doubts)
     exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
-    main_reason = _main_reason(verdict, ordered_checks, thresholds, doubts)
+
     # A delay that is too brief to disturb the run may still have left one result unknown.
     explanations = [doubt.disturbance for doubt in doubts] + [check.disturbance for check in checks.values()]
     disturbance = describe_disturbance(recording) or next(filter(None, explanations), "")
-    summary = main_reason.text
-    cited_disturbances = [main_reason.disturbance]
-    if remark is not None:
-        summary = f"{summary.removesuffix('.')}. {remark.text}"
-        cited_disturbances.append(remark.disturbance)
     return VerdictDocument(
         verdict=verdict,
         expected=Verdict(expect.verdict),
         as_expected=exit_code == ExitCode.PASSED,
         exit_code=int(exit_code),
-        why=summary,
-        cause=main_reason.cause,
+        why=f"{reason.text.removesuffix('.')}. {remark.text}" if remark.text else reason.text,
+        cause=reason.cause,
         reasons=[doubt.text for doubt in doubts],
         checks=checks,
         thresholds=thresholds,
         disturbance=disturbance,
-        why_cites_disturbance=bool(disturbance) and disturbance in cited_disturbances,
+        why_cites_disturbance=bool(disturbance) and disturbance in (reason.disturbance, remark.disturbance),
     )
 
 
@@ -160,14 +153,6 @@ def _reason_from(label: str, result: CheckResult | ThresholdResult) -> _Reason:
     return _Reason(f"{label}: {result.why}", result.disturbance, cause=label)
 
 
-def _coverage_reasons(recording: Recording) -> list[_Reason]:
-    reasons = []
-    for gap in coverage_gaps(recording):
-        disturbance = gap.text if gap.cause == BUSY_MACHINE else ""
-        reasons.append(_Reason(gap.text, disturbance, gap.cause))
-    return reasons
-
-
 def _with_overriding_reason(
     doubts: list[_Reason], recording: Recording, checks: Mapping[str, CheckResult]
 ) -> list[_Reason]:
@@ -219,11 +204,11 @@ def exit_code_for(verdict: Verdict, expected: Verdict) -> ExitCode:
 
 def _compare_with_expectation(
     expect: ExpectTable, verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult]
-) -> tuple[ExitCode, _Reason | None]:
-    """Return the exit code, and a remark if the expectation was not met."""
+) -> tuple[ExitCode, _Reason]:
+    """Return the exit code, and a remark on an expected failure. Its text is empty if there is nothing to say."""
     expected = Verdict(expect.verdict)
     if expected is not Verdict.FAIL:
-        return exit_code_for(verdict, expected), None
+        return exit_code_for(verdict, expected), _Reason("")
 
     # A failure is expected: some check must have failed, and so must each one that the experiment names.
     failed = [name for name, check in checks.items() if check.result is Verdict.FAIL]
@@ -244,5 +229,4 @@ def _compare_with_expectation(
     threshold_verdict = Verdict.worst([threshold.result for threshold in thresholds])
     if threshold_verdict is not Verdict.PASS:
         sentences.append("A threshold was not met.")
-    remark = _Reason(" ".join(sentences)) if sentences else None
-    return exit_code_for(threshold_verdict, expected=Verdict.PASS), remark
+    return exit_code_for(threshold_verdict, expected=Verdict.PASS), _Reason(" ".join(sentences))
