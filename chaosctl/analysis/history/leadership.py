@@ -148,15 +148,15 @@ def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderC
     ended_processes: set[tuple[str, int]] = set()  # As (node, number of restarts).
     for row in event_rows(recording, names):
         claims = changes[-1].claims
-        has_ended = row.role == RUNNER  # The node was killed, or it exited.
-        if has_ended:
-            ended_processes.add((row.node, RunnerEvent.from_row(row).incarnation))
+        if row.role != RUNNER and row.event in claim_types:
+            if (row.node, row.incarnation) not in ended_processes:
+                changes.append(LeaderChange(row.time, claims | {row.node: claim_types[row.event].from_row(row)}))
+            continue
 
-        is_claim = not has_ended and row.event in claim_types
-        if is_claim and (row.node, row.incarnation) not in ended_processes:
-            claim = claim_types[row.event].from_row(row)
-            changes.append(LeaderChange(row.time, claims | {row.node: claim}))
-        elif (has_ended or row.event == info.stepped_down_event) and row.node in claims:
+        # The node has stepped down, or the runner reports the end of its process.
+        if row.role == RUNNER:
+            ended_processes.add((row.node, RunnerEvent.from_row(row).incarnation))
+        if row.node in claims:
             other_claims = {node: claim for node, claim in claims.items() if node != row.node}
             changes.append(LeaderChange(row.time, other_claims))
     return changes

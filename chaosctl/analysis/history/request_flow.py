@@ -90,24 +90,35 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
     if recording.info.workload != "application":
         return None
     if trials := trials_of(recording):
-        flow = trial_flow(recording, next((position for position, each in enumerate(trials) if each.symptom), 0))
-        return flow if flow.steps else None
+        first_wrong = next((position for position, trial in enumerate(trials) if trial.symptom), 0)
+        flow = trial_flow(recording, first_wrong)
+    elif (request_id := _first_request_id(recording, failed)) is not None:
+        flow = request_flow(recording, request_id)
+    else:
+        return None
+    return flow if flow.steps else None
+
+
+def _first_request_id(recording: Recording, failed: CheckResult | None) -> str | None:
     attempts = attempts_of(recording)
     id_by_row = {attempt.row.index: attempt.key for attempt in attempts}
-    cited = [index for evidence in (failed.evidence if failed else ()) for index in evidence.operations]
-    ids = [id_by_row[index] for index in cited if index in id_by_row]
-    if not ids:
-        start_ns = Phases.of(recording).faults_start_ns or 0
-        ids = [attempt.key for attempt in attempts if attempt.row.time > start_ns]
-    first = request_flow(recording, str(ids[0])) if ids else None
-    return first if first and first.steps else None
+    for evidence in failed.evidence if failed else ():
+        for index in evidence.operations:
+            if index in id_by_row:
+                return str(id_by_row[index])
+    start_ns = Phases.of(recording).faults_start_ns or 0
+    return next((str(attempt.key) for attempt in attempts if attempt.row.time > start_ns), None)
 
 
 def _flow(recording: Recording, request_id: str, messages: list["_Message"], trial: TrialRecord | None) -> RequestFlow:
     if not messages:
         return RequestFlow(request_id, steps=[], faults=[])
     faults = _faults_of_request(Phases.of(recording).faults, messages)
-    hops = list(_hops_of(recording, messages, faults, trial))
+    names = _Names(recording, messages, second_messages=trial.second_messages if trial else [])
+    subjects = trial.symptom.subjects if trial and trial.symptom else []
+    wrong_tables = {re.split(r"[./]", subject)[-1] for subject in subjects}  # A label names no server and no schema.
+
+    hops = list(_hops_of(messages, faults, names, wrong_tables))
     shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
     steps: list[Step] = [*hops, *(fault for fault in faults if fault.row.occurrence not in shown_on_hops)]
     return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
@@ -201,22 +212,37 @@ def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Messag
     return crashes[:1]
 
 
+# From messages to hops.
+
+
+class _Names:
+    """Names the ends of messages after their services.
+
+    In a race, a fault holds one request in a program while a second overtakes it. The diagram must keep the two apart,
+    so that program is called "first" or "second", after the request that a message belongs to.
+    """
+
+    def __init__(self, recording: Recording, messages: Sequence[_Message], second_messages: Iterable[int]) -> None:
+        self._services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
+        self._second_messages = set(second_messages)
+        held = next((message.sent for message in messages if message.fault_occurrences), None)
+        self._racing_service = self._services.get(held.process) if held and self._second_messages else None
+
+    def of(self, node: str, sent: MessageRow) -> str:
+        service = self._services.get(node, CLIENT)
+        if service != self._racing_service:
+            return service
+        return "second" if sent.id in self._second_messages else "first"
+
+
 def _hops_of(
-    recording: Recording, messages: Sequence[_Message], faults: Sequence[FaultPeriod], trial: TrialRecord | None
+    messages: Sequence[_Message], faults: Sequence[FaultPeriod], names: _Names, wrong_tables: set[str]
 ) -> Iterator[Hop]:
-    """Yield a hop for each message. In a race, the program that is held has a name for each request."""
-    services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
-    second_messages = set(trial.second_messages if trial else ())
-    held_senders = (services.get(each.sent.process) for each in messages if each.fault_occurrences)
-    racing_service = next(held_senders, None) if second_messages else None
-    subjects = trial.symptom.subjects if trial and trial.symptom else []
-    wrong_tables = {re.split(r"[./]", subject)[-1] for subject in subjects}  # A label names no server and no schema.
     first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By sender, receiver and type of message.
     for message in messages:
         sent = message.sent
-        request = "second" if sent.id in second_messages else "first"
-        ends = (services.get(node, CLIENT) for node in (sent.process, sent.dest))
-        sender, receiver = (request if end == racing_service else end for end in ends)
+        sender = names.of(sent.process, sent)
+        receiver = names.of(sent.dest, sent)
         is_first = (sender, receiver, sent.type) not in first_exchanges
         first_exchange = first_exchanges.setdefault((sender, receiver, sent.type), _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
@@ -246,5 +272,6 @@ def _label_of(sent: MessageRow) -> str:
     """Return the label of a message. An answer to a client says only how the request has ended."""
     if sent.connection or not sent.is_answer:
         return sent.type
-    status = re.search(rb'"status ([0-9]{3})"', bytes(sent.body))
-    return status[1].decode() if status else "error" if sent.type == "error" else "ok"
+    if http_status := re.search(rb'"status ([0-9]{3})"', bytes(sent.body)):
+        return http_status[1].decode()
+    return "error" if sent.type == "error" else "ok"
