@@ -61,7 +61,7 @@ START_ADVICE = {
     "count from time 0": "Use when.nth alone, without `at` or `after`",
     "it follows": "Let that fault end earlier, or raise duration",
 }
-"""How to start a fault, by words in the `why` of its row "never". `faults/schedule.py` and `triggers.py` write those."""
+"""How to start a fault, by words in the `why` of its row "never". `faults/schedule.py` and `triggers.py` write it."""
 
 
 class CoverageGap(NamedTuple):
