@@ -10,8 +10,7 @@ write, its lag is an open interval. The lags of transfers, orders and repairs co
 from typing import ClassVar
 
 from chaosctl.analysis.history.calls import successful_calls
-from chaosctl.analysis.history.event_types.business import Settled
-from chaosctl.analysis.history.event_types.transactions import Damaged, Repaired
+from chaosctl.analysis.history.event_types.transactions import Damaged, Repaired, Settled
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL, PhaseName
@@ -19,15 +18,8 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import overlapping_spans
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
-from chaosctl.analysis.metrics.metric import (
-    PHASES,
-    AnyOf,
-    Dimension,
-    Direction,
-    Interval,
-    Observed,
-    longest_duration,
-)
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Interval, Observed, longest_duration
+from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.analysis.metrics.transfers import transfers_of
 
 
