@@ -22,7 +22,7 @@ from typing import Any, Protocol, Self
 import msgspec
 from trio.lowlevel import ParkingLot
 
-from chaosctl.node.host import NodeClock
+from chaosctl.node.clock import NodeClock
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point, PointTracker
 from chaosctl.node.role import LockTimeout, WriteCallback

@@ -122,20 +122,18 @@ class Dispatcher:
             await self._handle(handler, request)
 
     async def _handle(self, handler: Handler, message: Message) -> None:
-        """Run a handler, and turn RpcError or LockTimeout into an error reply. Other exceptions end the node.
-
-        The refusal goes to disk before the reply leaves. Otherwise a late duplicate of the request could succeed after
-        a restart, although the client was told that it failed.
-        """
+        """Run a handler, and turn RpcError or LockTimeout into an error reply. Other exceptions end the node."""
         try:
             await handler(message)
         except RpcError as failure:
-            await self._duplicates.record_refusal(message, failure.code)
-            error = Error(code=failure.code, text=failure.text, leader=failure.leader)
-            self._reply_error(message.src, message.msg_id, error)
+            await self._refuse(message, Error(code=failure.code, text=failure.text, leader=failure.leader))
         except LockTimeout as timeout:
-            await self._duplicates.record_refusal(message, ErrorCode.TXN_CONFLICT)
-            self._reply_error(message.src, message.msg_id, Error(code=ErrorCode.TXN_CONFLICT, text=str(timeout)))
+            await self._refuse(message, Error(code=ErrorCode.TXN_CONFLICT, text=str(timeout)))
+
+    async def _refuse(self, request: Message, error: Error) -> None:
+        # Disk first. Otherwise a late duplicate could succeed after a restart, although its client was refused.
+        await self._duplicates.record_refusal(request, error.code)
+        self._reply_error(request.src, request.msg_id, error)
 
     def _receive_undecoded(self, line: bytes, error: msgspec.DecodeError) -> None:
         """Handle a line that fits no handler: a reply to an RPC, an invalid request, or garbage."""

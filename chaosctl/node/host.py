@@ -1,10 +1,10 @@
 """The boundary between a node and its runtime: the `Host` and `Disk` interfaces, and the node's `Settings`.
 
 A node runs either as a real process or in a simulation. runtimes/node_process.py implements the interfaces with pipes
-and SQLite, and runtimes/simulated_node.py in memory. Behaviour that must be equal in both, such as the faulty
-`NodeClock`, is built on top. Patterns never use a host.
+and SQLite, and runtimes/simulated_node.py in memory. Behaviour that must be equal in both, such as the faulty clock
+of clock.py, is built on top. Patterns never use a host.
 
-*Run time* is the true time of the run, the same for all nodes. A node's *local time* may differ from it.
+*Run time* is the true time of the run, the same for all nodes.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ import msgspec
 
 from chaosctl.node.messages import PointAction
 from chaosctl.support.errors import BadInput
-from chaosctl.support.units import NS_PER_S
 
 MAX_LOST_SYNCS = 16
 """How many of a disk's latest syncs the `lose-tail` fault can undo."""
@@ -126,49 +125,6 @@ class Settings(msgspec.Struct, kw_only=True):
     """Seconds that each sync takes in a simulation. A real process adds them to the time of its real sync."""
     lose_tail: int = 0
     """Number of syncs to undo before the disk is loaded."""
-
-
-class NodeClock:
-    """A node's local clock, which faults can skew. Its rate affects sleeps and timeouts; its offset does not.
-
-    Changing the rate never makes the clock jump. One that ran 10 % slow for 10 s stays 1 s behind, like a real one.
-    """
-
-    def __init__(self, host: Host) -> None:
-        self._host = host
-        # The anchor is the last change of the rate. Its local time does not count the offset.
-        self._anchor_run_time_ns = 0
-        self._anchor_local_s = 0.0
-        self.rate = 1.0
-        self.offset = 0.0
-
-    def set(self, rate: float, offset: float, drifted: float | None = None) -> None:
-        """Change the rate and the offset (s). Sleeps in progress keep their length.
-
-        After a restart, `drifted` restores the seconds that the clock had gained before.
-        """
-        now_ns = self._host.now_ns()
-        if drifted is not None:
-            self._anchor_run_time_ns = now_ns
-            self._anchor_local_s = now_ns / NS_PER_S + drifted
-        elif rate != self.rate:
-            self._anchor_local_s = self.now() - self.offset  # First, because `now` reads the anchor.
-            self._anchor_run_time_ns = now_ns
-        self.rate = rate
-        self.offset = offset
-
-    def now(self) -> float:
-        """Return the local time in seconds."""
-        elapsed_ns = self._host.now_ns() - self._anchor_run_time_ns
-        return self._anchor_local_s + elapsed_ns * self.rate / NS_PER_S + self.offset
-
-    def timeout(self, seconds: float) -> AbstractContextManager[Any]:
-        """Return a cancel scope that expires after `seconds` of local time."""
-        return self._host.timeout(self.true_seconds(seconds))
-
-    def true_seconds(self, seconds: float) -> float:
-        """Convert a duration from local time to true run time."""
-        return seconds / self.rate
 
 
 def read_settings(environment: Mapping[str, str]) -> Settings:

@@ -11,8 +11,9 @@ from typing import Protocol
 
 import msgspec
 
+from chaosctl.node.clock import NodeClock
 from chaosctl.node.database import EmbeddedDatabase, RowLocks
-from chaosctl.node.host import Host, NodeClock
+from chaosctl.node.host import Host
 from chaosctl.node.points import PointTracker
 from chaosctl.node.reporter import EventReporter, HeldEvent
 from chaosctl.node.requests import DuplicateFilter

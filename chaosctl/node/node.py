@@ -20,8 +20,9 @@ import msgspec
 import trio
 
 from chaosctl.node.calls import RoleCalls
+from chaosctl.node.clock import NodeClock
 from chaosctl.node.dispatch import ControlHandlers, Dispatcher
-from chaosctl.node.host import ArmedPoint, Host, NodeClock, Settings
+from chaosctl.node.host import ArmedPoint, Host, Settings
 from chaosctl.node.incarnation import Backends, Incarnation
 from chaosctl.node.messages import Arm, Clock, Disarm, Disconnect, Disk, Error, Init, InitOk, Operator
 from chaosctl.node.pattern import Options, Pattern

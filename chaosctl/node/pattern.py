@@ -6,9 +6,8 @@ A pattern's options are a subclass of `Options`. Their annotated types, such as 
 means. For example, an experiment may configure a slow network. chaosctl then raises the default of each `Timeout`,
 `Interval` and `Pause`, so that the pattern still works without faults (experiment/timeouts.py).
 
-A pattern may also have *broken variants*: roles with one deliberate bug each, which show that the checks find it.
-
-The module ends with the names of the database servers that some patterns use.
+A pattern may also have *broken variants*: roles with one deliberate bug each, which show that the checks find it. And
+it may declare *backends*: real database servers or a broker, which then store the data of a role.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -48,12 +47,6 @@ BrokerKind = Literal["embedded", "redis"]
 
 BrokerSync = Literal["default", "everysec", "always"]
 """When Redis has messages on disk: at its next snapshot, with an fsync per second, or before each acknowledgement."""
-
-MESSAGE_BROKER = "message-broker"
-"""The broker's name as the target of a fault."""
-
-SERVER_SUFFIX = "-db"
-"""Turns a node's name into that of its database server."""
 
 
 class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
@@ -198,21 +191,6 @@ class Pattern:
         return classes
 
 
-class DatabaseOptions(Options, frozen=True):
-    """Options of patterns that store rows in a database."""
-
-    backend: Backend | list[Backend] = "embedded"
-    """Where the rows are: "embedded", or a real "postgresql" or "mariadb" server per node. Nodes take the entries of a
-    list in turn.
-    """
-
-    def backends(self, nodes: Sequence[str]) -> dict[str, Backend]:
-        """Return the kind of server of each node, omitting nodes with an embedded database."""
-        kinds: list[Backend] = self.backend if isinstance(self.backend, list) else [self.backend]
-        backend_by_node = {node: kinds[number % len(kinds)] for number, node in enumerate(nodes)}
-        return {node: kind for node, kind in backend_by_node.items() if kind != "embedded"}
-
-
 class Variants(Mapping[str, type[Role]]):
     """A pattern's broken variants by name, loaded from "module:NAME" on first use.
 
@@ -240,6 +218,31 @@ class Variants(Mapping[str, type[Role]]):
 def majority(members: int) -> int:
     """Return the smallest group size at which any two groups of members overlap."""
     return members // 2 + 1
+
+
+# Backends: the real servers that a pattern may run on, and their names as targets of faults.
+
+
+MESSAGE_BROKER = "message-broker"
+"""The broker's name as the target of a fault."""
+
+SERVER_SUFFIX = "-db"
+"""Turns a node's name into that of its database server."""
+
+
+class DatabaseOptions(Options, frozen=True):
+    """Options of patterns that store rows in a database."""
+
+    backend: Backend | list[Backend] = "embedded"
+    """Where the rows are: "embedded", or a real "postgresql" or "mariadb" server per node. Nodes take the entries of a
+    list in turn.
+    """
+
+    def backends(self, nodes: Sequence[str]) -> dict[str, Backend]:
+        """Return the kind of server of each node, omitting nodes with an embedded database."""
+        kinds: list[Backend] = self.backend if isinstance(self.backend, list) else [self.backend]
+        backend_by_node = {node: kinds[number % len(kinds)] for number, node in enumerate(nodes)}
+        return {node: kind for node, kind in backend_by_node.items() if kind != "embedded"}
 
 
 def server_of(node: str) -> str:

@@ -10,7 +10,8 @@ from types import SimpleNamespace
 
 import trio
 
-from chaosctl.node.host import NodeClock, Settings
+from chaosctl.node.clock import NodeClock
+from chaosctl.node.host import Settings
 from chaosctl.node.points import PointTracker
 from chaosctl.node.reporter import EventReporter
 from chaosctl.node.store import NodeStore
