@@ -14,7 +14,7 @@ LEADER_WORKERS = (
         edits=(
             Edit(
                 "Supervisor.quorum",
-                old='return 1 if self.options.standby == "none" else majority(len(self.arbiters))',
+                old='return 1 if self.options.standby == "none" else majority(len(self.placement["arbiter"]))',
                 new="return 1",
             ),
         ),
@@ -27,13 +27,13 @@ LEADER_WORKERS = (
         name="ack-early",
         edits=(
             Edit(
-                "Replication.commit",
+                "LeaderTerm.commit",
                 old="acknowledged: set[str] = set()",
                 new="""
                 acknowledged: set[str] = set()
                 if entries[0].run:
                     for standby in self.roster.standbys_to_wait_for(acknowledged):
-                        self.supervisor.spawn(lambda standby=standby: self.append(standby, entries))
+                        self.role.spawn(lambda standby=standby: self.append(standby, entries))
                     return True
                 """,
             ),
@@ -62,7 +62,7 @@ LEADER_WORKERS = (
         edits=(
             Edit(
                 "LeaderTerm.has_all_recalls",
-                old="return len(self.recalled) == len(self.supervisor.workers)",
+                old='return len(self.recalled) == len(self.role.placement["worker"])',
                 new="return True",
             ),
         ),
@@ -76,7 +76,7 @@ LEADER_WORKERS = (
         edits=(
             Edit(
                 "LeaderTerm.begin",
-                old="is_incomplete = not supervisor.is_replayed",
+                old="is_incomplete = not self.table.is_replayed",
                 new="is_incomplete = is_switch and is_cold",
             ),
         ),
@@ -213,8 +213,8 @@ LEADER_WORKERS = (
         edits=(
             Edit(
                 "Supervisor.quorum",
-                old='return 1 if self.options.standby == "none" else majority(len(self.arbiters))',
-                new='return 1 if self.options.standby == "none" else majority(len(self.arbiters)) + 1',
+                old='return 1 if self.options.standby == "none" else majority(len(self.placement["arbiter"]))',
+                new='return 1 if self.options.standby == "none" else majority(len(self.placement["arbiter"])) + 1',
             ),
         ),
         check="availability",

@@ -95,8 +95,8 @@ def test_unchanged_pattern_survives_every_stage():
     [
         pytest.param(
             "leader-workers/checkpoint-ahead-of-disk",
-            "chaosctl.patterns.applications.leader_workers.supervisor",
-            "Replication.ship_checkpoints",
+            "chaosctl.patterns.applications.leader_workers.leader",
+            "LeaderTerm.ship_checkpoints",
             "skip a sync",
             id="checkpoint is sent before it is on disk",
         ),

@@ -14,12 +14,12 @@ recorded that the standby may not take over. Without a standby, no task is done 
 be lost, late or doubled, and a node comes back from a crash with what it synced.
 
 The leader and its standbys all have the role *supervisor*. The three roles are in supervisor.py, worker.py and
-arbiter.py. messages.py shows the messages that a task passes through.
+arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py shows the way of a task.
 """
 
 from chaosctl.node.pattern import Pattern, Placement, Variants
 from chaosctl.patterns.applications.leader_workers.arbiter import Arbiter
-from chaosctl.patterns.applications.leader_workers.options import LeaderWorkersOptions
+from chaosctl.patterns.applications.leader_workers.protocol import LeaderWorkersOptions
 from chaosctl.patterns.applications.leader_workers.supervisor import Supervisor
 from chaosctl.patterns.applications.leader_workers.worker import Worker
 

@@ -10,12 +10,12 @@ Paxos, where `Claim` is phase 1 and `Lead` is phase 2. An arbiter also forwards 
 L. Lamport, D. Malkhi, L. Zhou, "Vertical Paxos and Primary-Backup Replication" (2009).
 """
 
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.requests import on_behalf_of
-from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.messages import (
+from chaosctl.node.role import MessageT, Role
+from chaosctl.patterns.applications.leader_workers.protocol import (
     Accept,
     Ask,
     Audit,
@@ -25,16 +25,14 @@ from chaosctl.patterns.applications.leader_workers.messages import (
     Deposed,
     Followed,
     Lead,
+    LeaderWorkersOptions,
     Review,
     Submit,
     SubmitOk,
     Told,
     View,
 )
-from chaosctl.patterns.applications.leader_workers.options import LeaderWorkersOptions
 from chaosctl.patterns.elections.failure_detector import Suspicion
-
-AnswerT = TypeVar("AnswerT", bound=Message)
 
 
 class Promise(NamedTuple):
@@ -104,7 +102,7 @@ class Arbiter(Role[LeaderWorkersOptions]):
         """Forward a client's audit to the leader."""
         await self.reply(audit, await self.forward(Review(), AuditOk))
 
-    async def forward(self, request: Message, answer: type[AnswerT]) -> AnswerT:
+    async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
         """Ask the leader. If it refuses or does not answer, so does this node."""
         if not self.view.leader:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "nobody leads yet")

@@ -1,29 +1,38 @@
 """Broken variants: common bugs with leaders and workers; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.messages import Entry, HeldTask
+from chaosctl.patterns.applications.leader_workers.protocol import Entry, HeldTask
 from chaosctl.patterns.applications.leader_workers.supervisor import Supervisor
+from chaosctl.patterns.applications.leader_workers.table import TaskTable
 from chaosctl.patterns.applications.leader_workers.worker import Worker
+
+
+class VolatileTable(TaskTable):
+    """A table that writes no entry to the disk."""
+
+    def save(self, entry: Entry) -> None:
+        self.entries[entry.task] = entry
 
 
 class TableInMemory(Supervisor):
     """Keeps the tasks only in memory. A leader that restarts has lost them."""
 
     violates = "no-task-lost"
+    table_class = VolatileTable
 
-    def save_entry(self, entry: Entry) -> None:
-        """Save nothing."""
-        self.entries[entry.task] = entry
+
+class UnfencedTable(TaskTable):
+    """A table in which every run counts that was not counted just before."""
+
+    def counts_as_result(self, held: HeldTask) -> bool:
+        return held.task in self.entries and held.run != self.entries[held.task].run
 
 
 class TakesTwice(Supervisor):
     """Counts every reported run of a task. If a worker was only slow, its task counts twice."""
 
     violates = "one-effect-a-task"
-
-    def counts_as_result(self, entry: Entry, held: HeldTask) -> bool:
-        """Return whether this run was not counted before."""
-        return held.run != entry.run
+    table_class = UnfencedTable
 
 
 class SwitchesByItself(Supervisor):

@@ -11,19 +11,19 @@ assignments of one task, so that a worker can ignore an assignment that is repea
 from dataclasses import dataclass
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.messages import (
+from chaosctl.patterns.applications.leader_workers.protocol import (
     NO_FENCE,
     Assign,
     Done,
     Fence,
     HeldTask,
+    LeaderWorkersOptions,
     Obeyed,
     Recall,
     Recalled,
     Release,
     Started,
 )
-from chaosctl.patterns.applications.leader_workers.options import LeaderWorkersOptions
 
 
 class Worker(Role[LeaderWorkersOptions]):

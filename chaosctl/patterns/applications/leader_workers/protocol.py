@@ -1,4 +1,4 @@
-"""The messages and events of the pattern `leader-workers`.
+"""What the roles of the pattern `leader-workers` share: messages, events and options.
 
 An *epoch* is the term of one leader. The leader's *table* has an `Entry` for every task. A task may be executed more
 than once, and each execution is a *run*, of which only one counts. Without faults, a task takes this way:
@@ -10,12 +10,14 @@ hot standby gets every change of the table at once, and a cold one gets the whol
 """
 
 from collections.abc import Sequence
-from typing import Literal, NamedTuple
+from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
+from chaosctl.node.pattern import Duration, Interval, Timeout
+from chaosctl.patterns.elections.failure_detector import DetectorOptions
 
 Reason = Literal["itself", "operator", "detector", "election"]
 """Why a supervisor tries to lead: it was the last leader, an operator ordered it, or it suspects the leader and is the
@@ -385,3 +387,35 @@ class Started(Event):
     task: int
 
     caption = "runs task {task}, epoch {epoch}"
+
+
+# Options.
+
+
+class LeaderWorkersOptions(DetectorOptions, frozen=True):
+    """Who takes over, and how long tasks and messages take."""
+
+    standby: Literal["none", "hot", "cold"] = "hot"
+    """"hot" receives every change at once, "cold" a copy at each `checkpoint`. "none": no standby."""
+    switch: Literal["automatic", "manual", "election"] = "automatic"
+    """"automatic": the standby takes over when a majority suspects the leader. "manual": an operator sends `promote`.
+    "election": the first supervisor that wins an election leads. Give this role to every node.
+    """
+    checkpoint: Interval = 0.2
+    """With "cold": time between copies."""
+    start_cost: Duration = 0.2
+    """With "cold": how long the standby needs to start before it can take over."""
+    load_rate: Annotated[int, msgspec.Meta(ge=1)] = 10_000
+    """With "cold": tasks per second that the standby then loads from its copy."""
+    work: Duration = 0.01
+    """How long a worker needs for a task."""
+    assign_cost: Duration = 0.0
+    """How long the leader needs to assign up to `batch` tasks."""
+    batch: Annotated[int, msgspec.Meta(ge=1)] = 1
+    """Maximum number of tasks in one assignment."""
+    task_timeout: Timeout = 0.15
+    """Time until an unfinished task goes to another worker. A backlog extends it."""
+    retry: Timeout = 0.05
+    """Time until an unanswered message is sent again."""
+    request_timeout: Timeout = 0.5
+    """How long a node waits for the answer to a request that it forwards."""

@@ -1,7 +1,8 @@
-"""What the leader of the pattern `leader-workers` knows about the arbiters and standbys that follow it.
+"""The table of tasks of the pattern `leader-workers`, and which nodes have a copy of it.
 
-The leader's *table* lists all tasks with their workers, and a hot *standby* keeps a copy of it. The *arbiters* decide
-who may lead. They do so by the newest *view* on their disks, which names the leader and the standbys with a full copy.
+Each supervisor has a `TaskTable` on its disk. That of a standby is a copy of the leader's. The *arbiters* decide who
+may take over. They do so by the newest *view* on their disks, which names the leader and the standbys with a full copy.
+The leader keeps track of both in its `Roster`.
 
 A standby passes two stages before it may take over:
 
@@ -14,8 +15,65 @@ standby until a quorum has done so.
 """
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
-from chaosctl.patterns.applications.leader_workers.messages import View, ViewId
+from chaosctl.node.role import Store
+from chaosctl.patterns.applications.leader_workers.protocol import Entry, Fence, HeldTask, View, ViewId
+
+
+class CopyVersion(NamedTuple):
+    """Which table a standby has installed. A higher version is newer."""
+
+    epoch: int = 0
+    session: int = 0
+    checkpoint: int = 0
+
+    def is_of_session(self, epoch: int, session: int) -> bool:
+        """Return whether the table was installed in this session with the leader of this epoch."""
+        return self.epoch == epoch and self.session == session
+
+
+class TaskTable:
+    """The entry of each task at one supervisor. Every change is on disk with the next sync."""
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+        self.entries: dict[int, Entry] = {entry.task: entry for entry in store.scan("task/", Entry).values()}
+        self.version: CopyVersion = store.get("joined", CopyVersion, CopyVersion())
+        # False from when a cold standby takes over until it has added the workers' tasks to its old checkpoint.
+        self.is_replayed: bool = store.get("is-replayed", bool, True)
+
+    def save(self, entry: Entry) -> None:
+        """Add or replace the entry of a task."""
+        self.entries[entry.task] = entry
+        self.store.put(f"task/{entry.task}", entry)
+
+    def replace(self, entries: list[Entry], version: CopyVersion) -> None:
+        """Replace all entries with those of the leader."""
+        for task in self.entries:
+            self.store.delete(f"task/{task}")
+        self.entries = {}
+        for entry in entries:
+            self.save(entry)
+        self.version = version
+        self.store.put("joined", version)
+
+    def save_is_replayed(self, *, is_replayed: bool) -> None:
+        """Save whether the table has what the workers had when this node took over."""
+        self.is_replayed = is_replayed
+        self.store.put("is-replayed", is_replayed)
+
+    def next_fence(self, task: int, epoch: int) -> Fence:
+        """Return a fence that is higher than all earlier ones of this task."""
+        entry = self.entries.get(task)
+        if entry is None or entry.fence.epoch != epoch:
+            return Fence(epoch, 1)
+        return Fence(epoch, entry.fence.number + 1)
+
+    def counts_as_result(self, held: HeldTask) -> bool:
+        """Return whether a run counts: the task is open, and this is its latest assignment."""
+        entry = self.entries.get(held.task)
+        return entry is not None and not entry.run and held.fence == entry.fence
 
 
 @dataclass
@@ -24,6 +82,8 @@ class Roster:
 
     target: View
     """The view that the leader asks the arbiters to save."""
+    quorum: int
+    """How many arbiters decide."""
     view: View = field(default_factory=View)
     """The last view that a quorum of arbiters has on disk."""
     arbiter_views: dict[str, ViewId] = field(default_factory=dict)
@@ -40,13 +100,10 @@ class Roster:
     """The number of the newest session, of any standby."""
 
     def record_arbiter(self, arbiter: str, view_id: ViewId, now: float) -> None:
-        """Remember which view an arbiter has on disk."""
+        """Remember which view an arbiter has on disk. The target becomes the current view once a quorum has it."""
         self.arbiter_views[arbiter] = max(view_id, self.arbiter_views.get(arbiter, view_id))
         self.arbiter_heard_at[arbiter] = now
-
-    def settle_view(self, quorum: int) -> None:
-        """Make the target the current view once a quorum of arbiters has it on disk."""
-        if sum(1 for view_id in self.arbiter_views.values() if view_id >= self.target.sort_key) >= quorum:
+        if sum(saved >= self.target.sort_key for saved in self.arbiter_views.values()) >= self.quorum:
             self.view = self.target
 
     @property
@@ -54,9 +111,9 @@ class Roster:
         """Return whether enough arbiters have the target."""
         return self.view == self.target
 
-    def is_backed(self, since: float, quorum: int) -> bool:
+    def is_backed(self, since: float) -> bool:
         """Return whether enough arbiters have answered since this time."""
-        return sum(1 for heard in self.arbiter_heard_at.values() if heard >= since) >= quorum
+        return sum(heard >= since for heard in self.arbiter_heard_at.values()) >= self.quorum
 
     def begin_session(self, standby: str, now: float) -> int:
         """Begin a session with a standby, and return its number. From now on the standby gets every change."""

@@ -1,0 +1,392 @@
+"""What a supervisor of the pattern `leader-workers` does while it leads one *epoch*, the term of one leader.
+
+A new leader first tells the arbiters its *view*: who leads, and which standbys are up to date. If it was a cold
+standby, it then completes its old checkpoint with the tasks that the workers hold. After that, it serves clients. A
+task passes these methods:
+
+    accept -> hand_out (choose a worker) -> assign -> receive_result -> credit (count the run, answer the client)
+
+A task that misses its deadline goes back to `hand_out`. It gets a higher *fence*, the number of an assignment, so the
+late run no longer counts.
+
+A standby first joins, and gets the whole table of tasks. What follows depends on the option `standby`:
+
+- "hot": `commit` sends every change, and waits until each standby that may take over has it on disk.
+- "cold": `commit` waits only for the leader's disk, and `ship_checkpoints` sends the whole table from time to time.
+  Workers keep their results until a checkpoint has them, so that a takeover loses none.
+"""
+
+import math
+from collections import Counter
+from itertools import chain, islice
+from typing import NamedTuple
+
+from chaosctl.node.clock import ForwardClock
+from chaosctl.node.messages import Error, ErrorCode, RpcError
+from chaosctl.node.role import Role
+from chaosctl.patterns.applications.leader_workers.protocol import (
+    Accept,
+    Append,
+    AppendOk,
+    Assign,
+    Assigned,
+    AuditOk,
+    Beat,
+    Checkpoint,
+    CheckpointOk,
+    Done,
+    Entry,
+    Finished,
+    HeldTask,
+    Join,
+    Joined,
+    Lead,
+    LeaderWorkersOptions,
+    LeadsEpoch,
+    Order,
+    Promoted,
+    Reason,
+    Recall,
+    Recovered,
+    Release,
+    Review,
+    Serving,
+    SteppedDown,
+    SubmitOk,
+    TaskAccepted,
+    View,
+)
+from chaosctl.patterns.applications.leader_workers.table import Roster, TaskTable
+
+LATE_PENALTY_S = 1.0
+"""Seconds for which a worker that was late gets no task, unless it finishes one."""
+
+POLLS_PER_HEARTBEAT = 4
+"""How often a new leader looks whether it is ready, within the time `heartbeat`."""
+
+APPENDS_PER_RETRY = 4
+"""How often the leader repeats a refused `Append` within the time `retry`. Clients wait meanwhile."""
+
+
+class LeaderTerm:
+    """The state of a supervisor while it leads one epoch: it assigns tasks, and counts what is done.
+
+    A task may run more than once, but only one run counts: the first one that is reported for the latest assignment. It
+    counts when it is in the table on disk and, with a hot standby, on the disks of all standbys in step.
+    """
+
+    def __init__(
+        self, role: Role[LeaderWorkersOptions], table: TaskTable, clock: ForwardClock, *, epoch: int, quorum: int
+    ) -> None:
+        self.role = role
+        self.options = role.options
+        self.table = table
+        self.clock = clock
+        self.epoch = epoch
+        self.standbys = [node for node in role.placement["supervisor"] if node != role.node_id]
+        self.roster = Roster(View(epoch, version=0, leader=role.node_id, in_sync=(role.node_id,)), quorum)
+        self.schedule = Schedule(role, clock)
+
+        self.is_serving = False
+        self.is_over = False
+        self.recalled: dict[str, list[HeldTask]] = {}  # What each worker held when this epoch began.
+        self.waiting: dict[int, list[Accept]] = {}  # Unanswered requests, by task.
+        self.credited: set[int] = set()  # Tasks whose result is durable.
+        self.checkpointed: set[int] = set()  # Tasks whose result is in every cold standby's checkpoint.
+
+    # Taking over.
+
+    async def begin(self, newest: View, reason: Reason) -> None:
+        """Wait until the arbiters know this leader, complete the table, then accept requests."""
+        is_cold = self.options.standby == "cold"
+        is_switch = newest.leader not in ("", self.role.node_id)
+        if is_switch and is_cold:
+            self.table.save_is_replayed(is_replayed=False)
+        await self.role.store.sync("take-over")
+
+        # A crash may have interrupted an earlier take-over of this node.
+        is_incomplete = not self.table.is_replayed
+        self.role.emit(LeadsEpoch(epoch=self.epoch, by=reason))
+        self.role.spawn(self.send_heartbeats)
+        await self.wait_until_ready(needs_recalls=is_incomplete)
+        if self.is_over:
+            return
+
+        if is_incomplete:
+            await self.replay()
+        # An open task stays with the worker that had it. If no result comes in time, `send_heartbeats` moves it.
+        for entry in self.table.entries.values():
+            if entry.run:
+                self.credited.add(entry.task)
+            else:
+                self.schedule.start_timeout(entry.task, entry.worker)
+        self.is_serving = True
+        if is_switch:
+            self.role.emit(Promoted(epoch=self.epoch, by=reason))
+        self.role.emit(Serving(epoch=self.epoch, tasks=len(self.table.entries), done=len(self.credited)))
+        if is_cold:
+            self.role.spawn(self.ship_checkpoints)
+
+    async def wait_until_ready(self, *, needs_recalls: bool) -> None:
+        """Wait until the arbiters have this leader's view and, if needed, all workers have reported, or it is over."""
+        while not self.is_over:
+            if self.roster.is_settled and (not needs_recalls or self.has_all_recalls()):
+                return
+            await self.role.sleep(self.options.heartbeat / POLLS_PER_HEARTBEAT)
+
+    def has_all_recalls(self) -> bool:
+        """Return whether every worker has reported what it has. A checkpoint is complete only with that."""
+        return len(self.recalled) == len(self.role.placement["worker"])
+
+    async def replay(self) -> None:
+        """Add to a checkpoint what the workers have. Only the latest assignment of each task counts."""
+        latest: dict[int, Entry] = {}
+        for worker, all_held in sorted(self.recalled.items()):
+            for held in all_held:
+                if held.task not in latest or held.fence > latest[held.task].fence:
+                    latest[held.task] = Entry(held.task, held.fence, worker, held.run)
+
+        for entry in latest.values():
+            local = self.table.entries.get(entry.task)
+            # A result in the checkpoint already counts, and stays. An open task takes the worker's state, unless that
+            # belongs to an older assignment. With equal fences, the worker may have finished it since the checkpoint.
+            if local is None or (not local.run and entry.fence >= local.fence):
+                self.role.emit(Recovered(epoch=self.epoch, task=entry.task, run=entry.run))
+                self.table.save(entry)
+        self.table.save_is_replayed(is_replayed=True)
+        await self.role.store.sync("replay")
+
+    # Staying the leader.
+
+    async def send_heartbeats(self) -> None:
+        """Tell all nodes who leads. Drop silent standbys, and assign late tasks again."""
+        roster = self.roster
+        while not self.is_over:
+            for arbiter in self.role.placement["arbiter"]:
+                await self.role.send(arbiter, Lead(view=roster.target))
+            for standby in self.standbys:
+                await self.role.send(standby, Beat(epoch=self.epoch, session=roster.sessions.get(standby, 0)))
+            for worker in self.role.placement["worker"]:
+                if worker not in self.recalled:
+                    await self.role.send(worker, Recall(epoch=self.epoch))
+
+            roster.drop_silent(self.clock.now() - self.options.suspect)
+            if self.options.standby == "hot":
+                roster.update_target()
+            if self.is_serving:
+                for task in self.schedule.pop_late():
+                    self.role.spawn(self.hand_out, task)
+            await self.role.sleep(self.options.heartbeat)
+
+    def is_backed(self) -> bool:
+        """Return whether a majority of the arbiters has answered lately. Else there may be another leader."""
+        return self.roster.is_backed(self.clock.now() - self.options.suspect)
+
+    def end(self, why: str) -> None:
+        """Stop leading."""
+        self.is_over = True
+        self.role.emit(SteppedDown(epoch=self.epoch, why=why))
+        self.role.spawn(self.reply_unknown_outcome)
+
+    async def reply_unknown_outcome(self) -> None:
+        """Tell waiting clients that the outcome of their tasks is unknown."""
+        unanswered = list(chain.from_iterable(self.waiting.values()))  # A copy: `waiting` may change while we reply.
+        for request in unanswered:
+            await self.role.reply(request, Error(code=ErrorCode.CRASH, text="deposed"))
+
+    # Tasks.
+
+    async def accept(self, accept: Accept) -> None:
+        """Accept a task, and answer when it is done. If the task came before, the client waits with the others."""
+        if accept.task in self.credited:
+            await self.role.reply(accept, SubmitOk(run=self.table.entries[accept.task].run))
+            return
+        self.waiting.setdefault(accept.task, []).append(accept)
+        if accept.task not in self.table.entries:
+            await self.hand_out(accept.task)
+
+    async def hand_out(self, task: int) -> None:
+        """Queue a task, and assign all queued tasks, one batch after the other. Each batch takes `assign_cost`.
+
+        Only one call runs the loop at a time. A call that comes meanwhile just adds its task to the queue.
+        """
+        schedule = self.schedule
+        schedule.queued[task] = None
+        if schedule.is_handing_out:
+            return
+        schedule.is_handing_out = True
+        while schedule.queued and not self.is_over:
+            if self.options.assign_cost:
+                await self.role.sleep(self.options.assign_cost)
+            worker = schedule.choose_worker()
+            self.role.spawn(self.assign, schedule.pop_batch(worker), worker)
+        schedule.is_handing_out = False
+
+    async def assign(self, tasks: list[int], worker: str) -> None:
+        """Save the assignment of these tasks, then send it to the worker. Skip tasks that were done meanwhile."""
+        table = self.table.entries
+        new_tasks = [task for task in tasks if task not in table]
+        open_tasks = [task for task in tasks if task not in table or not table[task].run]
+        entries = [Entry(task, self.table.next_fence(task, self.epoch), worker) for task in open_tasks]
+        if not entries or not await self.commit(entries):
+            return
+
+        for task in new_tasks:
+            self.role.emit(TaskAccepted(epoch=self.epoch, task=task))
+        # An entry that is no longer in the table went to another worker during the commit.
+        orders = [Order(entry.task, entry.fence) for entry in entries if table[entry.task] is entry]
+        for order in orders:
+            self.role.emit(Assigned(epoch=self.epoch, task=order.task, worker=worker))
+        await self.role.send(worker, Assign(epoch=self.epoch, orders=orders))
+
+    async def receive_result(self, done: Done) -> None:
+        """Count a worker's result if it is for the latest assignment. Release it once no takeover can lose it."""
+        held = done.held
+        if self.table.counts_as_result(held):
+            self.schedule.late_at.pop(done.src, None)
+            await self.credit(Entry(held.task, held.fence, done.src, held.run))
+        # A cold standby recovers from the workers what its checkpoint lacks. So a worker must keep its result until a
+        # checkpoint has it. In the other designs, a credited result is already on every disk that matters.
+        safe_tasks = self.checkpointed if self.options.standby == "cold" else self.credited
+        if held.task in safe_tasks:
+            await self.role.send(done.src, Release(task=held.task))
+
+    async def credit(self, entry: Entry) -> None:
+        """Count this run of a task, and answer the clients that wait for it."""
+        self.schedule.running.pop(entry.task, None)
+        if await self.commit([entry]):
+            self.credited.add(entry.task)
+            self.role.emit(Finished(epoch=self.epoch, task=entry.task, run=entry.run))
+            for request in self.waiting.pop(entry.task, []):
+                await self.role.reply(request, SubmitOk(run=entry.run))
+
+    async def review(self, review: Review) -> None:
+        """Return the run that counts for each task."""
+        runs = {str(task): self.table.entries[task].run for task in sorted(self.credited)}
+        await self.role.reply(review, AuditOk(runs=runs))
+
+    # Standbys.
+
+    async def commit(self, entries: list[Entry]) -> bool:
+        """Change the table, wait until the change is durable, and return whether this node still leads.
+
+        The loop asks the roster again after each pass. A silent standby blocks the commit until the arbiters have saved
+        a view without it. The result is False if this node has stopped leading meanwhile.
+        """
+        for entry in entries:
+            self.table.save(entry)
+        await self.role.store.sync("commit")
+        acknowledged: set[str] = set()
+        while self.options.standby == "hot" and not self.is_over:
+            behind = self.roster.standbys_to_wait_for(acknowledged)
+            if not behind:
+                break
+            for standby in behind:
+                if await self.append(standby, entries):
+                    acknowledged.add(standby)
+        return not self.is_over
+
+    async def append(self, standby: str, entries: list[Entry]) -> bool:
+        """Send a change to a standby. Return whether it is on its disk."""
+        session = self.roster.sessions.get(standby, 0)
+        append = Append(epoch=self.epoch, session=session, entries=entries)
+        try:
+            await self.role.rpc(standby, append, self.options.suspect, AppendOk)
+        except RpcError:
+            # Pause before `commit` tries again. The standby will finish joining, or the leader will drop it.
+            await self.role.sleep(self.options.retry / APPENDS_PER_RETRY)
+            return False
+        return True
+
+    async def admit(self, join: Join) -> None:
+        """Add to this table what a joining supervisor has and this one lacks, then send it the whole table."""
+        for remote in join.entries:
+            local = self.table.entries.get(remote.task)
+            if remote.run and (local is None or not local.run):
+                await self.credit(remote)
+            elif local is None:
+                await self.hand_out(remote.task)
+
+        session = self.roster.begin_session(join.src, self.clock.now())
+        entries = list(self.table.entries.values())
+        await self.role.store.sync("join")  # A standby must not have what a crash here would undo.
+        await self.role.reply(join, Joined(session=session, entries=entries))
+
+    async def ship_checkpoints(self) -> None:
+        """Send checkpoints to all standbys. When all have one, workers may delete the results that are in it."""
+        number = 0
+        while not self.is_over:
+            await self.role.sleep(self.options.checkpoint)
+            number += 1
+            entries = list(self.table.entries.values())
+            credited = set(self.credited)  # A copy: later results are not in this checkpoint.
+            await self.role.store.sync("checkpoint")
+            shipped = [await self.send_checkpoint(standby, number, entries) for standby in self.standbys]
+            if all(shipped):
+                self.checkpointed |= credited
+
+    async def send_checkpoint(self, standby: str, number: int, entries: list[Entry]) -> bool:
+        """Send a checkpoint to a standby. Return whether it is on its disk."""
+        session = self.roster.sessions.get(standby, 0)
+        checkpoint = Checkpoint(epoch=self.epoch, session=session, number=number, entries=entries)
+        try:
+            await self.role.rpc(standby, checkpoint, self.options.request_timeout, CheckpointOk)
+        except RpcError:
+            return False
+        self.roster.standby_heard_at[standby] = self.clock.now()
+        return True
+
+
+class RunningTask(NamedTuple):
+    """An assigned task whose result is due."""
+
+    deadline: float
+    worker: str
+
+
+class Schedule:
+    """Which tasks wait for a worker, and which worker must finish each of the others by when."""
+
+    def __init__(self, role: Role[LeaderWorkersOptions], clock: ForwardClock) -> None:
+        self.options = role.options
+        self.workers = role.placement["worker"]
+        self.random = role.random
+        self.clock = clock
+        self.queued: dict[int, None] = {}  # Tasks to assign, as an ordered set.
+        self.is_handing_out = False  # A call of `LeaderTerm.hand_out` is emptying the queue.
+        self.running: dict[int, RunningTask] = {}  # By task.
+        self.late_at: dict[str, float] = {}  # When each worker last missed a deadline.
+
+    def choose_worker(self) -> str:
+        """Return the worker with the fewest tasks. Prefer workers that were not late just now."""
+        penalty_start = self.clock.now() - LATE_PENALTY_S
+        timely = [worker for worker in self.workers if self.late_at.get(worker, -math.inf) <= penalty_start]
+        load = Counter(running.worker for running in self.running.values())
+        candidates = timely or self.workers
+        return min(candidates, key=lambda worker: (load[worker], self.random.random()))  # Ties are random.
+
+    def pop_batch(self, worker: str) -> list[int]:
+        """Remove and return the next tasks of the queue, and start their timeouts at this worker."""
+        tasks = list(islice(self.queued, self.options.batch))
+        for task in tasks:
+            del self.queued[task]
+            self.start_timeout(task, worker)
+        return tasks
+
+    def start_timeout(self, task: int, worker: str) -> None:
+        """Start the timeout of a task. It is long enough for one worker to do all assigned tasks.
+
+        A fixed timeout would fail under load. With 30 tasks of 10 ms at one worker, the last waits 300 ms, and would
+        miss a timeout of 150 ms. The leader would assign it again, and the first result would no longer count. That
+        adds work, so the backlog would never end.
+        """
+        timeout = max(self.options.task_timeout, len(self.running) * self.options.work)
+        self.running[task] = RunningTask(self.clock.now() + timeout, worker)
+
+    def pop_late(self) -> list[int]:
+        """Remove and return the tasks that have missed their deadline."""
+        now = self.clock.now()
+        late = [task for task, running in self.running.items() if running.deadline < now]
+        for task in late:
+            self.late_at[self.running.pop(task).worker] = now
+        return late
