@@ -7,8 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from chaosctl.patterns.transactions.outbox.messages import OutboxMessage, Receipt, StepOutcome
-from chaosctl.patterns.transactions.outbox.options import OutboxOptions
+from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage, OutboxOptions, Receipt, StepOutcome
 from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
 from chaosctl.search.schedule_job import ScheduleJob, try_schedule
 from chaosctl.search.schedules import FaultSite, PlacedFault

@@ -1,4 +1,4 @@
-"""Bank and shop accounts: the data, messages and events that the five transaction patterns share.
+"""Bank and shop accounts: the data that the five transaction patterns change, and clients' requests for that.
 
 The bank has the accounts a0, a1, ..., which are spread over the nodes. A request changes several accounts, and each of
 these changes is called a *leg*. A transfer of 5 from a0 to a1 has two legs:
@@ -11,81 +11,12 @@ The shop keeps its goods in accounts too. An order of the item i0 at a price of 
 
 The legs of a request add up to zero, so the checks can tell when a pattern creates or loses money or goods. Two-phase
 commit, TCC, sagas, the outbox and message transactions differ in how they apply all legs of a request, or none.
-
-The module has the messages and events first, then the placement of accounts and the validation of requests. It ends
-with the functions that read and change balances in a node's database.
 """
 
-from collections.abc import Sequence
-from enum import StrEnum
-
-from msgspec import UNSET, UnsetType
-
-from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import DatabaseOptions
 from chaosctl.node.role import Database, Role, Transaction
-
-Effects = dict[str, int]
-"""Some or all legs of a request: the amount to add to each account."""
-
-
-class Outcome(StrEnum):
-    """The decision about a transaction, or `WAIT` while there is none."""
-
-    COMMIT = "commit"
-    ABORT = "abort"
-    WAIT = "wait"
-
-
-class Cause(StrEnum):
-    """Why a transaction was aborted. The metric abort-rate counts aborts by cause.
-
-    These are the rollback reasons of XA (X/Open, "Distributed Transaction Processing: The XA Specification", 1991), as
-    far as a pattern can tell them apart: a crashed, an isolated and a slow participant all look like a timeout.
-    """
-
-    BUSINESS_REFUSAL = "business-refusal"
-    """Too little money, sold out, or more than an account may hold."""
-    LOCK_TIMEOUT = "lock-timeout"
-    """A row was locked for too long, for example in a deadlock."""
-    PARTICIPANT_TIMEOUT = "participant-timeout"
-    """A participant did not vote, or answer its step, in time."""
-    PARTICIPANT_ERROR = "participant-error"
-    """A participant's database failed, for example with a full disk."""
-    BROKER_UNAVAILABLE = "broker-unavailable"
-    """The broker did not confirm the half message, which it hides from consumers until the sender has committed.
-
-    The sender therefore never began its local transaction.
-    """
-    CHECK_BACK = "check-back"
-    """The broker asked for the outcome before the local transaction had ended."""
-    COORDINATOR_RECOVERY = "coordinator-recovery"
-    """The coordinator crashed before it had decided."""
-    HEURISTIC_DECISION = "heuristic-decision"
-    """An operator decided in place of the coordinator."""
-
-
-CAUSE_BY_ERROR_CODE: dict[int, Cause] = {
-    ErrorCode.TIMEOUT: Cause.PARTICIPANT_TIMEOUT,
-    ErrorCode.TXN_CONFLICT: Cause.LOCK_TIMEOUT,
-    ErrorCode.ABORT: Cause.BUSINESS_REFUSAL,
-}
-
-
-def cause_of(error: RpcError) -> Cause:
-    """Return the cause of an abort that follows this error of a participant."""
-    return CAUSE_BY_ERROR_CODE.get(error.code, Cause.PARTICIPANT_ERROR)
-
-
-def error_code_of(cause: str) -> ErrorCode:
-    """Return the error code that tells a client of an abort with this cause.
-
-    Both codes say that nothing has changed. A business refusal is the correct answer of a healthy system. Any other
-    abort means that the system could not serve the request, so it counts as an outage.
-    """
-    return ErrorCode.ABORT if cause == Cause.BUSINESS_REFUSAL else ErrorCode.TEMPORARILY_UNAVAILABLE
-
+from chaosctl.patterns.transactions.events import BranchCommitted, Effects, Prepared
 
 # Clients' messages.
 
@@ -128,113 +59,6 @@ class AuditOk(Message):
     """The committed balances of the accounts here."""
 
     balances: dict[str, int]
-
-
-# Events of all transaction patterns. `gid` is the global ID of a transaction, the same on all nodes.
-
-
-class Began(Event):
-    """A transaction began that changes accounts at these nodes."""
-
-    gid: str
-    participants: Sequence[str]
-
-
-class Decided(Event):
-    """The transaction will commit, or abort for this cause."""
-
-    gid: str
-    decision: Outcome
-    participants: Sequence[str]
-    cause: str | UnsetType = UNSET
-
-    caption = "decides to {decision}, cause {cause}"
-
-
-class Ended(Event):
-    """All participants have carried out the decision."""
-
-    gid: str
-
-
-class Prepared(Event):
-    """A node is ready to change its accounts in this way."""
-
-    gid: str
-    effects: Effects
-
-    caption = "prepared"
-
-
-class BranchCommitted(Event, tag="committed"):
-    """A node has changed its accounts as it was prepared to."""
-
-    gid: str
-
-    caption = "commits"
-
-
-class Aborted(Event):
-    """A node has changed nothing, and will not."""
-
-    gid: str
-
-    caption = "aborts"
-
-
-class Absorbed(Event):
-    """A request or message came again, and had no effect."""
-
-    gid: str
-    message: str | UnsetType = UNSET
-
-    caption = "ignores the duplicate"
-
-
-class EmptyRollback(Event):
-    """A node was told to undo a step that it had not done."""
-
-    gid: str
-
-    caption = "has nothing to undo"
-
-
-class AcceptedTransfer(Event):
-    """The transfer is certain. It adds this to the accounts, if no step after it is refused."""
-
-    gid: str
-    legs: Effects
-
-
-# Events of the patterns that send messages through an outbox or a broker.
-
-
-class MessageStored(Event):
-    """A message is on disk, and will be delivered."""
-
-    message: str
-
-    caption = "saves the message"
-
-
-class MessageAcknowledged(Event):
-    """A real broker has confirmed a message for this consumer."""
-
-    message: str
-    consumer: str
-
-
-class Redelivered(Event):
-    """A message was sent again, because nobody had confirmed it."""
-
-    message: str
-    nth: int
-
-
-class MessageDone(Event):
-    """All consumers have confirmed the message."""
-
-    message: str
 
 
 # Which accounts exist, and which node holds each.
@@ -282,6 +106,11 @@ def group_by_holder(legs: Effects, holders: tuple[str, ...]) -> dict[str, Effect
     return effects
 
 
+def negate(effects: Effects) -> Effects:
+    """Return the changes that undo these."""
+    return {account: -amount for account, amount in effects.items()}
+
+
 # Requests.
 
 
@@ -292,7 +121,12 @@ def legs_of(request: Transfer | Order, options: AccountOptions) -> Effects:
         legs = {request.source: -request.amount, request.dest: request.amount}
     else:
         amount = request.price
-        legs = order_legs(request)
+        legs = {
+            f"wallet/{request.customer}": -request.price,
+            f"stock/{request.item}": -1,
+            f"sold/{request.item}": 1,
+            f"revenue/{request.item}": request.price,
+        }
     accounts_exist = legs.keys() <= options.opening_balances().keys()
     is_to_same_account = len(legs) < 2  # The two legs of such a transfer have the same key.
     if amount <= 0 or is_to_same_account or not accounts_exist:
@@ -310,16 +144,6 @@ def check_guarantor(transfer: GuaranteedTransfer, options: AccountOptions) -> No
     """Raise RpcError if the guarantor is no account, or takes part in the transfer."""
     if transfer.guarantor not in options.opening_balances() or transfer.guarantor in (transfer.source, transfer.dest):
         raise RpcError(ErrorCode.MALFORMED_REQUEST, f"{transfer.guarantor}: a third account, please")
-
-
-def order_legs(order: Order) -> Effects:
-    """Return what an order adds to each account."""
-    return {
-        f"wallet/{order.customer}": -order.price,
-        f"stock/{order.item}": -1,
-        f"sold/{order.item}": 1,
-        f"revenue/{order.item}": order.price,
-    }
 
 
 def success_reply(request: Transfer | Order) -> TransferOk | OrderOk:
@@ -379,11 +203,6 @@ async def find_objection(transaction: Transaction, effects: Effects, limit: int)
         if amount > 0 and 0 < limit < balance + amount:
             return f"{account} may not hold {balance + amount}"
     return None
-
-
-def negate(effects: Effects) -> Effects:
-    """Return the changes that undo these."""
-    return {account: -amount for account, amount in effects.items()}
 
 
 async def require_balances(transaction: Transaction, minimums: Effects) -> None:

@@ -20,22 +20,28 @@ no request that needs two nodes succeeds.
 """
 
 from enum import StrEnum
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import BrokerSync, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import BrokerKind, BrokerSync, Pattern, Placement, Timeout, Variants
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import (
-    Aborted,
-    Absorbed,
-    AcceptedTransfer,
     AccountOptions,
     Audit,
     AuditOk,
+    Order,
+    Transfer,
+    TransferOk,
+    holder_of,
+)
+from chaosctl.patterns.transactions.events import (
+    Aborted,
+    Absorbed,
+    AcceptedTransfer,
     Began,
     Cause,
     Decided,
@@ -43,13 +49,10 @@ from chaosctl.patterns.transactions.accounts import (
     MessageAcknowledged,
     MessageDone,
     MessageStored,
-    Order,
     Outcome,
     Redelivered,
-    Transfer,
-    TransferOk,
     cause_of,
-    holder_of,
+    error_code_of,
 )
 
 # Messages. Clients' messages are in accounts.py.
@@ -220,7 +223,7 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         if payloads:
             await self.send(self.placement["broker"][0], End(gid=forward.gid, outcome=outcome))
         if outcome != LocalOutcome.COMMIT:
-            raise RpcError(accounts.error_code_of(failure.cause), failure.text)
+            raise RpcError(error_code_of(failure.cause), failure.text)
 
     async def try_to_commit(
         self, forward: Forward, effects: dict[str, Effects], payloads: list[Payload]
@@ -469,7 +472,7 @@ class Broker(Role["MessageTransactionOptions"]):
 class MessageTransactionOptions(AccountOptions, frozen=True):
     """The accounts, the broker, and the timeouts of the protocol."""
 
-    broker: Literal["embedded", "redis"] = "embedded"
+    broker: BrokerKind = "embedded"
     """"embedded", or a real "redis" server."""
     broker_sync: BrokerSync = "default"
     """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it

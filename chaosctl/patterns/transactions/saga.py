@@ -27,22 +27,19 @@ from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.accounts import (
+from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, Order, Transfer
+from chaosctl.patterns.transactions.events import (
     Absorbed,
     AcceptedTransfer,
-    AccountOptions,
-    Audit,
-    AuditOk,
     Began,
     Cause,
     Decided,
     Effects,
     EmptyRollback,
     Ended,
-    Order,
     Outcome,
-    Transfer,
     cause_of,
+    error_code_of,
 )
 
 # Messages. Clients' messages are in accounts.py.
@@ -132,7 +129,7 @@ class Orchestrator(Role["SagaOptions"]):
         if error is None:
             await self.reply(request, accounts.success_reply(request))
         else:
-            await self.reply(request, Error(code=accounts.error_code_of(cause_of(error)), text=error.text))
+            await self.reply(request, Error(code=error_code_of(cause_of(error)), text=error.text))
             await self.compensate_steps(gid, saga)
 
     def plan(self, legs: Effects) -> Saga:

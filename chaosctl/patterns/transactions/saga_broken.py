@@ -1,7 +1,7 @@
 """Broken variants: common bugs in sagas; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.transactions.accounts import Cause
+from chaosctl.patterns.transactions.events import Cause
 from chaosctl.patterns.transactions.saga import Fence, Orchestrator, ResourceManager, Saga
 
 

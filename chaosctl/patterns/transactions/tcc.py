@@ -39,12 +39,10 @@ from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.accounts import (
+from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, Order, Transfer
+from chaosctl.patterns.transactions.events import (
     Aborted,
     Absorbed,
-    AccountOptions,
-    Audit,
-    AuditOk,
     Began,
     BranchCommitted,
     Cause,
@@ -52,11 +50,10 @@ from chaosctl.patterns.transactions.accounts import (
     Effects,
     EmptyRollback,
     Ended,
-    Order,
     Outcome,
     Prepared,
-    Transfer,
     cause_of,
+    error_code_of,
 )
 
 # Messages. Clients' messages are in accounts.py.
@@ -159,7 +156,7 @@ class TransactionManager(Role["TccOptions"]):
         except RpcError as refusal:
             cause = cause_of(refusal)
             await self.cancel(gid, participants, cause)
-            await self.reply(request, Error(code=accounts.error_code_of(cause), text=refusal.text))
+            await self.reply(request, Error(code=error_code_of(cause), text=refusal.text))
         else:
             await self.confirm(gid, participants)
             await self.reply(request, accounts.success_reply(request))

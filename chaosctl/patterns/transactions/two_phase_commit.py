@@ -34,24 +34,20 @@ from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.accounts import (
+from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, GuaranteedTransfer, Order, Transfer
+from chaosctl.patterns.transactions.events import (
     Aborted,
     Absorbed,
-    AccountOptions,
-    Audit,
-    AuditOk,
     Began,
     BranchCommitted,
     Cause,
     Decided,
     Effects,
     Ended,
-    GuaranteedTransfer,
-    Order,
     Outcome,
     Prepared,
-    Transfer,
     cause_of,
+    error_code_of,
 )
 
 # Messages: those of the paper, and `Inquire` for participants in doubt. Clients' messages are in accounts.py.
@@ -118,7 +114,7 @@ class Decision(Message):
     caption = "decision {outcome}"
 
 
-# Events, beside those that all transactions report (accounts.py).
+# Events, beside those that all transactions report (events.py).
 
 
 class VotedNo(Event):
@@ -317,7 +313,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
             # `claim_request` has marked the request as seen, and this puts the mark on disk. Otherwise, after a crash,
             # a duplicate could commit a transfer whose client was told that it failed.
             await self.store.sync("seen")
-            await self.reply(transaction.request, Error(code=accounts.error_code_of(cause), text=why))
+            await self.reply(transaction.request, Error(code=error_code_of(cause), text=why))
 
     async def on_inquire(self, inquire: Inquire) -> None:
         """Tell a participant in doubt the decision. While the commit record is being written, tell it to wait."""

@@ -1,7 +1,7 @@
 """Broken variants: common bugs in two-phase commit; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.transactions.accounts import Outcome
+from chaosctl.patterns.transactions.events import Outcome
 from chaosctl.patterns.transactions.two_phase_commit import Commit, ResourceManager, Transaction, TransactionManager
 
 

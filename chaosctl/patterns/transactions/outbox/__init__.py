@@ -18,7 +18,7 @@ Start with resource_manager.py, which has the three transactions and the relay.
 """
 
 from chaosctl.node.pattern import Pattern, Variants
-from chaosctl.patterns.transactions.outbox.options import OutboxOptions
+from chaosctl.patterns.transactions.outbox.protocol import OutboxOptions
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 OUTBOX = Pattern(

@@ -1,8 +1,8 @@
 """Broken variants: common bugs with a local message table; each overrides one step of its role."""
 
 from chaosctl.node.role import Role, Transaction
-from chaosctl.patterns.transactions.accounts import MessageDone
-from chaosctl.patterns.transactions.outbox.messages import Deliver, OutboxMessage
+from chaosctl.patterns.transactions.events import MessageDone
+from chaosctl.patterns.transactions.outbox.protocol import Deliver, OutboxMessage
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 

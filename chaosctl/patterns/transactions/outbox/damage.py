@@ -13,8 +13,9 @@ from typing import Any
 from chaosctl.node.messages import RpcError
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.accounts import Effects, negate
-from chaosctl.patterns.transactions.outbox.messages import Damaged, DiscrepancyKind, OutboxMessage, Receipt, StepOutcome
+from chaosctl.patterns.transactions.accounts import negate
+from chaosctl.patterns.transactions.events import Effects
+from chaosctl.patterns.transactions.outbox.protocol import Damaged, DiscrepancyKind, OutboxMessage, Receipt, StepOutcome
 
 
 async def damage_row(role: Role, kind: str) -> None:

@@ -25,21 +25,22 @@ from chaosctl.node.messages import RpcError
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.node.tables import Changes, Cursor, Row
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.accounts import Effects, MessageDone, MessageStored, negate
-from chaosctl.patterns.transactions.outbox.messages import (
+from chaosctl.patterns.transactions.accounts import negate
+from chaosctl.patterns.transactions.events import Effects, MessageDone, MessageStored
+from chaosctl.patterns.transactions.outbox.protocol import (
     Answer,
     Correct,
     Delivered,
     Discrepancy,
     DiscrepancyKind,
     OutboxMessage,
+    OutboxOptions,
     Receipt,
     Reconciled,
     Repaired,
     Statement,
     StatementOk,
 )
-from chaosctl.patterns.transactions.outbox.options import OutboxOptions
 
 MESSAGE_TABLES = ("outbox", "parked", "sent")
 """The tables of its sender that a message can be in."""

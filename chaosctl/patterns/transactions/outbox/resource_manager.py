@@ -21,31 +21,29 @@ from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.accounts import (
+from chaosctl.patterns.transactions.accounts import Audit, AuditOk, Order, Transfer, negate
+from chaosctl.patterns.transactions.events import (
     Absorbed,
     AcceptedTransfer,
-    Audit,
-    AuditOk,
     Cause,
     Decided,
     MessageAcknowledged,
     MessageDone,
     MessageStored,
-    Order,
     Outcome,
     Redelivered,
-    Transfer,
     cause_of,
-    negate,
+    error_code_of,
 )
 from chaosctl.patterns.transactions.outbox.damage import damage_row
-from chaosctl.patterns.transactions.outbox.messages import (
+from chaosctl.patterns.transactions.outbox.protocol import (
     Answer,
     Correct,
     Deliver,
     Delivered,
     Forward,
     OutboxMessage,
+    OutboxOptions,
     Parked,
     Receipt,
     Statement,
@@ -54,7 +52,6 @@ from chaosctl.patterns.transactions.outbox.messages import (
     StepRefused,
     Taken,
 )
-from chaosctl.patterns.transactions.outbox.options import OutboxOptions
 from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
 
 
@@ -117,7 +114,7 @@ class ResourceManager(Role[OutboxOptions]):
         except LockTimeout as timeout:  # Not a refusal: a later copy may succeed.
             raise RpcError(ErrorCode.TIMEOUT, str(timeout)) from timeout
         if answer.cause:
-            raise RpcError(accounts.error_code_of(answer.cause), answer.why)
+            raise RpcError(error_code_of(answer.cause), answer.why)
 
     async def refuse(self, gid: str, refusal: Answer) -> Answer:
         """Save the refusal, so that a later copy is refused too. Return the answer to the client."""

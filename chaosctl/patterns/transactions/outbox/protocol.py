@@ -1,6 +1,7 @@
-"""The table rows, messages and events of the pattern `outbox`. Clients' messages are in accounts.py.
+"""What the parts of the pattern `outbox` share: table rows, messages, events and options.
 
 A *step* is the part of a request that one node applies to its accounts. A *gid* is the global ID of the request.
+Clients' messages are in accounts.py.
 """
 
 from enum import StrEnum
@@ -9,8 +10,10 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
+from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Timeout
 from chaosctl.node.tables import Changes, Cursor
-from chaosctl.patterns.transactions.accounts import Effects, holder_of, negate
+from chaosctl.patterns.transactions.accounts import AccountOptions, holder_of, negate
+from chaosctl.patterns.transactions.events import Effects
 
 
 class StepOutcome(StrEnum):
@@ -157,7 +160,7 @@ class Correct(Message):
     effects: Effects
 
 
-# Events, beside those that all transactions report (accounts.py).
+# Events, beside those that all transactions report (events.py).
 
 
 class StepRefused(Event, tag="refused"):
@@ -212,3 +215,40 @@ class Damaged(Event):
     kind: DiscrepancyKind
 
     caption = "a row is damaged, {kind}"
+
+
+# Options.
+
+
+class OutboxOptions(AccountOptions, frozen=True):
+    """The accounts, the message table, and the timeouts of the protocol.
+
+    To test the reconciler, an operator can `damage` a row (`kind`: missing, missing-source, duplicate or amount).
+    """
+
+    broker: BrokerKind = "embedded"
+    """"embedded" sends messages directly. "redis" sends them through a real server."""
+    broker_sync: BrokerSync = "default"
+    """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it
+    confirms them ("always").
+    """
+    in_transit: Timeout = 1.0
+    """With "redis": how long an acknowledged message may take before it counts as missing."""
+
+    limit: int = 0
+    """Highest balance of an account. If a transfer would exceed it, the money goes back. 0 means no limit."""
+    poll: Interval = 0.02
+    """How often a node reads its message table."""
+    retry: Timeout = 0.1
+    """Time until an unanswered message is sent again."""
+    max_tries: int = 5
+    """Attempts after which a message becomes a dead letter."""
+    reconcile: Interval = 0.5
+    """How often nodes compare sent and received messages."""
+    lock_timeout: Timeout = 1.0
+    """How long a transaction waits for a locked row."""
+
+    @property
+    def forward_timeout(self) -> float:
+        """How long a node waits for the answer to a request that it forwards, in seconds."""
+        return 2 * self.retry
