@@ -41,7 +41,7 @@ BULLY = (
     Mutant(
         pattern="bully",
         name="minority-serves",
-        edits=(Edit("Member.is_quorum", old='if self.options.rule == "none":', new="if True:"),),
+        edits=(Edit("BullyOptions.is_quorum", old='if self.rule == "none":', new="if True:"),),
         check="minority-silent",
         schedule="bully/leader-in-minority",
     ),

@@ -43,8 +43,8 @@ LEASE = (
             ),
             Edit(
                 "Holder.lease_end",
-                old="return self.requested_at + self.options.duration * (1 - self.options.drift)",
-                new="return self.requested_at + self.options.duration",
+                old="return self.request.sent_at + self.options.duration * (1 - self.options.drift)",
+                new="return self.request.sent_at + self.options.duration",
             ),
         ),
         check="leases-disjoint",
@@ -87,11 +87,8 @@ LEASE = (
         edits=(
             Edit(
                 "Holder.on_granted",
-                old=(
-                    "if len(self.grants) < majority(len(self.grantors)) or self.token == granted.token "
-                    "or remaining <= 0:"
-                ),
-                new="if len(self.grants) < 2 or self.token == granted.token or remaining <= 0:",
+                old="has_majority = len(self.request.grants) >= majority(len(self.grantors))",
+                new="has_majority = len(self.request.grants) >= 2",
             ),
         ),
         check="quorum-backed",

@@ -27,7 +27,13 @@ SPLIT_BRAIN = (
     Mutant(
         pattern="split-brain",
         name="minority-serves",
-        edits=(Edit("Account.is_quorum", old='if self.options.rule == "none":', new="if True:"),),
+        edits=(
+            Edit(
+                "Account.is_quorum",
+                old="return self.options.is_quorum(members, len(self.nodes))",
+                new="return bool(members)",
+            ),
+        ),
         check="acknowledged-kept",
         schedule="split-brain/bridge-refuses",
     ),

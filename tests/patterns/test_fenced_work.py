@@ -10,16 +10,8 @@ import pytest
 
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.patterns.elections.bully import BULLY, BullyOptions
-from chaosctl.patterns.elections.leadership import (
-    Executor,
-    Resource,
-    WhoLeads,
-    WhoLeadsOk,
-    Work,
-    WorkOk,
-    Write,
-    Written,
-)
+from chaosctl.patterns.elections.fencing import Executor, Resource, Work, WorkOk, Write, Written
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from tests.conftest import every_third
 from tests.patterns.fake_calls import FakeCalls
 

@@ -35,7 +35,7 @@ async def start_leading_holder() -> tuple[Holder, FakeCalls]:
     role, calls = await start_role(Holder)
     await role.request_lease()
     for grantor in ("n1", "n2", "n3"):
-        await role.on_granted(Granted(src=grantor, token=role.requested_token))
+        await role.on_granted(Granted(src=grantor, token=role.request.token))
     assert role.is_leading
     calls.log.clear()
     return role, calls
@@ -91,14 +91,14 @@ async def test_holder_needs_a_majority_of_distinct_grantors_for_one_token():
     role, _calls = await start_role(Holder)
     await role.request_lease()
     for grantor, token in (
-        ("n1", role.requested_token),
-        ("n1", role.requested_token),
-        ("n2", role.requested_token),
-        ("n3", role.requested_token - 5),
+        ("n1", role.request.token),
+        ("n1", role.request.token),
+        ("n2", role.request.token),
+        ("n3", role.request.token - 5),
     ):
         await role.on_granted(Granted(src=grantor, token=token))
     assert not role.is_leading
-    await role.on_granted(Granted(src="n3", token=role.requested_token))
+    await role.on_granted(Granted(src="n3", token=role.request.token))
     assert role.is_leading
 
 
@@ -123,7 +123,7 @@ async def test_lease_counts_from_the_request_minus_drift():
     await role.request_lease()
     calls.time = 1.2
     for grantor in ("n1", "n2", "n3"):
-        await role.on_granted(Granted(src=grantor, token=role.requested_token))
+        await role.on_granted(Granted(src=grantor, token=role.request.token))
     assert role.expires_at == pytest.approx(1.0 + HOLDER_LEADS_S)
 
 
@@ -142,10 +142,10 @@ async def test_expired_holder_refuses_before_its_timer_fires():
 async def test_holder_releases_the_grants_of_a_minority():
     role, calls = await start_role(Holder)
     await role.request_lease()
-    await role.on_granted(Granted(src="n1", token=role.requested_token))
+    await role.on_granted(Granted(src="n1", token=role.request.token))
     for grantor in ("n2", "n3", "n4"):
-        await role.on_refused(Refused(src=grantor, asked=role.requested_token, token=3, holder="n4"))
-    assert calls.sent_of_type(Release) == [Release(token=role.requested_token)] * 5
+        await role.on_refused(Refused(src=grantor, asked=role.request.token, token=3, holder="n4"))
+    assert calls.sent_of_type(Release) == [Release(token=role.request.token)] * 5
 
 
 @pytest.mark.trio
@@ -153,7 +153,7 @@ async def test_leading_holder_releases_nothing_when_its_renewal_is_refused():
     role, calls = await start_leading_holder()
     await role.request_lease()
     for grantor in ("n2", "n3", "n4"):
-        await role.on_refused(Refused(src=grantor, asked=role.requested_token, token=3, holder="n4"))
+        await role.on_refused(Refused(src=grantor, asked=role.request.token, token=3, holder="n4"))
     assert not calls.sent_of_type(Release)
 
 

@@ -114,7 +114,7 @@ async def test_replica_refuses_entries_below_its_promise():
     await role.on_ask(Ask(src="n4", msg_id=1, term=13))
     await role.on_append(Append(src="n5", msg_id=2, term=9, after=0, entries=[Entry(1, 5)]))
     assert calls.replied == [Have(term=13, entries_term=0, entries=[]), Appended(term=13, have=0)]
-    assert role.entries == []
+    assert role.ledger.entries == []
 
 
 @pytest.mark.trio
@@ -123,7 +123,7 @@ async def test_stale_append_does_not_truncate():
     first, second = Entry(1, 5), Entry(2, 6)
     await role.on_append(Append(src="n5", msg_id=1, term=9, after=0, entries=[first, second]))
     await role.on_append(Append(src="n5", msg_id=2, term=9, after=0, entries=[first]))
-    assert role.entries == [first, second]
+    assert role.ledger.entries == [first, second]
     assert calls.replied[-1] == Appended(term=9, have=2)
 
 
@@ -155,10 +155,10 @@ async def test_term_is_taken_over_once():
     role.promised = 9
     calls.sleep = lambda _seconds: role.on_have(Have(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
     await role.take_over(9)
-    role.append_entries([Entry(2, 6)])
+    role.ledger.append([Entry(2, 6)])
     calls.sleep = None  # A second takeover would call this and raise.
     await role.take_over(9)
-    assert role.entries == [Entry(1, 5), Entry(2, 6)]
+    assert role.ledger.entries == [Entry(1, 5), Entry(2, 6)]
 
 
 @pytest.mark.trio
@@ -184,11 +184,11 @@ async def test_waiting_clients_do_not_carry_over_to_the_next_term():
 async def test_long_backlog_is_sent_again_only_after_an_answer():
     role, _ = await start_account()
     role.promised = role.term = 9
-    role.append_entries([Entry(number, 1) for number in range(1000)])
+    role.ledger.append([Entry(number, 1) for number in range(1000)])
     await role.send_entries()
     assert role.append_for("n1") == Append(term=9, after=1000, entries=[])
     await role.on_appended(Appended(src="n1", term=9, have=0))
-    assert role.append_for("n1") == Append(term=9, after=0, entries=role.entries)
+    assert role.append_for("n1") == Append(term=9, after=0, entries=role.ledger.entries)
 
 
 def test_no_node_exits_when_syncs_outlast_a_takeover(simulate):

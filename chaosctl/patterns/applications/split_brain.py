@@ -19,13 +19,13 @@ out of order, and a node comes back from a crash with what it synced.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import Pattern, Pause, Variants, majority
 from chaosctl.node.requests import on_behalf_of
-from chaosctl.node.role import Role
+from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.elections.bully import BullyOptions, Member
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 
@@ -160,10 +160,62 @@ class Discarded(Event):
     caption = "discards {numbers}"
 
 
+# One copy of the entries.
+
+
+class Ledger:
+    """The entries at one node, and the `term` of the leader that sent them. Every change is on disk with the next sync.
+
+    The *place* of an entry is its position, from 1. So the last place is the number of entries.
+    """
+
+    def __init__(self, role: Role["SplitBrainOptions"]) -> None:
+        self.role = role
+        self.term: int = role.store.get("entries-term", int, 0)
+        self._clear()
+        for entry in role.store.scan("entry/", Entry).values():
+            self._add(entry)
+
+    @property
+    def balance(self) -> int:
+        """The balance after all entries."""
+        return self.balances[-1]
+
+    def append(self, entries: Sequence[Entry]) -> None:
+        """Add entries at the end."""
+        for entry in entries:
+            self.role.store.put(f"entry/{len(self.entries):012}", entry)
+            self._add(entry)
+        if entries:
+            self.role.emit(EntriesAccepted(ballot=self.term, value=len(self.entries)), durable=True)
+
+    def replace(self, term: int, entries: Sequence[Entry]) -> None:
+        """Replace all entries with those of this term's leader, and record which ones are lost here."""
+        surviving_numbers = {entry.number for entry in entries}
+        lost_numbers = [entry.number for entry in self.entries if entry.number not in surviving_numbers]
+        if lost_numbers:
+            self.role.emit(Discarded(term=self.term, numbers=lost_numbers), durable=True)
+
+        self.term = term
+        self.role.store.put("entries-term", term)
+        for index in range(len(entries), len(self.entries)):
+            self.role.store.delete(f"entry/{index:012}")
+        self._clear()
+        self.append(entries)
+
+    def _clear(self) -> None:
+        self.entries: list[Entry] = []
+        self.places: dict[int, int] = {}  # The place of each entry, by its number.
+        self.balances = [self.role.options.opening]  # The balance after 0, 1, 2, ... entries.
+
+    def _add(self, entry: Entry) -> None:
+        self.entries.append(entry)
+        self.places.setdefault(entry.number, len(self.entries))
+        self.balances.append(self.balance + entry.amount)
+
+
 # The account: every node has a copy, and may lead.
 
-
-AnswerT = TypeVar("AnswerT", bound=Message)
 
 MAX_REPEATED_ENTRIES = 200
 """A copy that lacks more entries than this gets them again only after it has answered."""
@@ -178,18 +230,15 @@ class PendingReply(NamedTuple):
 
 
 class Account(Role["SplitBrainOptions"]):
-    """A copy of the account.
+    """Keeps a copy of the account, and may lead. On disk: its `ledger`, and the highest term that it has promised.
 
-    On disk: the highest term that it has promised (`promised`), the entries, and the term of the leader that sent them
-    (`entries_term`). Terms begin at 1, and so do the *places* of entries: the last place is the number of entries.
+    Terms begin at 1.
     """
 
     async def start(self) -> None:
         """Restart with what was synced, and without leading."""
         self.promised: int = self.store.get("promised", int, 0)
-        self.entries_term: int = self.store.get("entries-term", int, 0)
-        self.clear_entries()
-        self.extend_entries(list(self.store.scan("entry/", Entry).values()))
+        self.ledger = Ledger(self)
         self.term = 0  # The term that this node leads, or 0.
         self.taking_over = 0  # The term that this node is about to lead, or 0.
         self.silent_nodes: set[str] = set()  # Nodes that have not answered since the last `Append` to them.
@@ -207,12 +256,12 @@ class Account(Role["SplitBrainOptions"]):
             forwarded = on_behalf_of(Book(number=book.number, amount=book.amount, forwarded=True), book)
             await self.reply(book, await self.forward(leader, forwarded, BookOk))
             return
-        if book.number not in self.places:
-            if self.balance() + book.amount < 0:
-                raise RpcError(ErrorCode.ABORT, f"no cover: there are {self.balance()}")
-            self.append_entries([Entry(book.number, book.amount)])
-        place = self.places[book.number]
-        await self.answer_when_copied(book, place, BookOk(place=place, balance=self.balance(place)))
+        if book.number not in self.ledger.places:
+            if self.ledger.balance + book.amount < 0:
+                raise RpcError(ErrorCode.ABORT, f"no cover: there are {self.ledger.balance}")
+            self.ledger.append([Entry(book.number, book.amount)])
+        place = self.ledger.places[book.number]
+        await self.answer_when_copied(book, place, BookOk(place=place, balance=self.ledger.balances[place]))
 
     async def on_balance(self, balance: Balance) -> None:
         """Return the balance once enough copies have all entries that it includes."""
@@ -220,8 +269,8 @@ class Account(Role["SplitBrainOptions"]):
         if leader != self.node_id:
             await self.reply(balance, await self.forward(leader, Balance(forwarded=True), BalanceOk))
             return
-        answer = BalanceOk(place=len(self.entries), balance=self.balance())
-        await self.answer_when_copied(balance, len(self.entries), answer)
+        answer = BalanceOk(place=len(self.ledger.entries), balance=self.ledger.balance)
+        await self.answer_when_copied(balance, len(self.ledger.entries), answer)
 
     async def on_statement(self, statement: Statement) -> None:
         """Return all entries once enough copies have them."""
@@ -229,7 +278,9 @@ class Account(Role["SplitBrainOptions"]):
         if leader != self.node_id:
             await self.reply(statement, await self.forward(leader, Statement(forwarded=True), StatementOk))
             return
-        await self.answer_when_copied(statement, len(self.entries), StatementOk(entries=list(self.entries)))
+        await self.answer_when_copied(
+            statement, len(self.ledger.entries), StatementOk(entries=list(self.ledger.entries))
+        )
 
     async def find_leader(self, *, forwarded: bool) -> str:
         """Ask the member on this node who leads. If it is this node, take over the account first.
@@ -243,13 +294,9 @@ class Account(Role["SplitBrainOptions"]):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "another one leads by now", leader=confirmed.leader)
         return confirmed.leader
 
-    async def forward(self, leader: str, request: Message, answer: type[AnswerT]) -> AnswerT:
+    async def forward(self, leader: str, request: Message, answer: type[MessageT]) -> MessageT:
         """Ask the leader. If it refuses or does not answer, so does this node."""
         return await self.rpc(leader, request, self.options.request_timeout, answer)
-
-    def balance(self, place: int | None = None) -> int:
-        """Return the balance after this number of entries, or after all."""
-        return self.balances[-1 if place is None else place]
 
     async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:
         """Answer a client as soon as enough copies have the entries up to this place."""
@@ -260,15 +307,8 @@ class Account(Role["SplitBrainOptions"]):
     # A new leader.
 
     def is_quorum(self, members: set[str]) -> bool:
-        """Return whether these may work: a majority of all nodes, or half of them with the tie-breaker.
-
-        The tie-breaker is one node that the options name. If the nodes split into two equal halves, only one half has
-        it. With `rule = "none"`, any one node is enough.
-        """
-        if self.options.rule == "none":
-            return bool(members)  # There may be none yet if the disks are slower than `gather`.
-        is_half = 2 * len(members) == len(self.nodes)
-        return len(members) >= majority(len(self.nodes)) or (is_half and self.options.tie_breaker in members)
+        """Return whether these copies may work, by the same rule as the election."""
+        return self.options.is_quorum(members, len(self.nodes))
 
     async def take_over(self, term: int) -> None:
         """Lead this term, with the newest entries that a copy reports. The first request of a term begins it.
@@ -296,10 +336,10 @@ class Account(Role["SplitBrainOptions"]):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "too few answer")
 
         newest = max(self.reports.values(), key=self.recency)
-        self.replace_entries(term, newest.entries)
+        self.ledger.replace(term, newest.entries)
         self.term = term
         self.copied_up_to = {}
-        self.emit(TookOver(term=term, entries=len(self.entries)))
+        self.emit(TookOver(term=term, entries=len(self.ledger.entries)))
 
     def recency(self, report: Have) -> tuple[int, int]:
         """Return what orders copies: the term of the leader that sent them, then the number of entries.
@@ -314,7 +354,7 @@ class Account(Role["SplitBrainOptions"]):
         if ask.term < self.promised:
             return
         self.promise(ask.term)
-        report = Have(term=ask.term, entries_term=self.entries_term, entries=list(self.entries))
+        report = Have(term=ask.term, entries_term=self.ledger.term, entries=list(self.ledger.entries))
         await self.store.sync("promise")
         await self.reply(ask, report)
 
@@ -361,7 +401,9 @@ class Account(Role["SplitBrainOptions"]):
 
     def is_behind(self, node: str) -> bool:
         """Return whether this is another node that has not confirmed all entries in this term."""
-        return node != self.node_id and (node not in self.copied_up_to or self.copied_up_to[node] < len(self.entries))
+        return node != self.node_id and (
+            node not in self.copied_up_to or self.copied_up_to[node] < len(self.ledger.entries)
+        )
 
     def append_for(self, node: str) -> Append:
         """Return the message with the entries that a copy lacks.
@@ -371,9 +413,9 @@ class Account(Role["SplitBrainOptions"]):
         rest.
         """
         after = self.copied_up_to.get(node, 0)
-        if node in self.silent_nodes and len(self.entries) - after > MAX_REPEATED_ENTRIES:
-            after = len(self.entries)
-        return Append(term=self.term, after=after, entries=self.entries[after:])
+        if node in self.silent_nodes and len(self.ledger.entries) - after > MAX_REPEATED_ENTRIES:
+            after = len(self.ledger.entries)
+        return Append(term=self.term, after=after, entries=self.ledger.entries[after:])
 
     async def on_append(self, append: Append) -> None:
         """Save the leader's entries before the answer. An old leader learns the newer term from the answer.
@@ -386,13 +428,13 @@ class Account(Role["SplitBrainOptions"]):
             await self.reply(append, Appended(term=self.promised, have=0))
             return
         self.promise(append.term)
-        if append.term != self.entries_term and append.after == 0:
-            self.replace_entries(append.term, append.entries)
-        elif append.term == self.entries_term and append.after <= len(self.entries):
+        if append.term != self.ledger.term and append.after == 0:
+            self.ledger.replace(append.term, append.entries)
+        elif append.term == self.ledger.term and append.after <= len(self.ledger.entries):
             # Skip the entries that are here already. With 5 here and `after` = 3, those are the first 2 of the message.
-            overlap = len(self.entries) - append.after
-            self.append_entries(append.entries[overlap:])
-        count = len(self.entries) if append.term == self.entries_term else 0
+            overlap = len(self.ledger.entries) - append.after
+            self.ledger.append(append.entries[overlap:])
+        count = len(self.ledger.entries) if append.term == self.ledger.term else 0
         await self.store.sync("append")
         await self.reply(append, Appended(term=append.term, have=count))
 
@@ -413,7 +455,7 @@ class Account(Role["SplitBrainOptions"]):
     async def sync_own_copy(self) -> None:
         """Count the leader's own copy once it is on disk."""
         term = self.term
-        count = len(self.entries)  # Read before the sync: later entries may not be part of it.
+        count = len(self.ledger.entries)  # Read before the sync: later entries may not be part of it.
         await self.store.sync("book")
         if term == self.term:
             self.copied_up_to[self.node_id] = max(count, self.copied_up_to.get(self.node_id, 0))
@@ -430,41 +472,6 @@ class Account(Role["SplitBrainOptions"]):
         """Return whether enough nodes, with this one, have the entries up to this place on disk."""
         members = {node for node, count in self.copied_up_to.items() if count >= place}
         return self.node_id in members and self.is_quorum(members)
-
-    def replace_entries(self, term: int, entries: Sequence[Entry]) -> None:
-        """Replace all entries with those of this term's leader, and record which ones are lost here."""
-        surviving_numbers = {entry.number for entry in entries}
-        lost_numbers = [entry.number for entry in self.entries if entry.number not in surviving_numbers]
-        if lost_numbers:
-            self.emit(Discarded(term=self.entries_term, numbers=lost_numbers), durable=True)
-
-        self.entries_term = term
-        self.store.put("entries-term", term)
-        for place in range(len(entries), len(self.entries)):
-            self.store.delete(f"entry/{place:012}")
-        self.clear_entries()
-        self.append_entries(entries)
-
-    def append_entries(self, entries: Sequence[Entry]) -> None:
-        """Add entries at the end. They are on disk with the next sync."""
-        for place, entry in enumerate(entries, len(self.entries)):
-            self.store.put(f"entry/{place:012}", entry)
-        self.extend_entries(entries)
-        if entries:
-            self.emit(EntriesAccepted(ballot=self.entries_term, value=len(self.entries)), durable=True)
-
-    def clear_entries(self) -> None:
-        """Begin an empty account in memory."""
-        self.entries: list[Entry] = []
-        self.places: dict[int, int] = {}  # The place of each entry, from 1, by its number.
-        self.balances = [self.options.opening]  # The balance after 0, 1, 2, ... entries.
-
-    def extend_entries(self, entries: Sequence[Entry]) -> None:
-        """Add entries at the end, in memory."""
-        for entry in entries:
-            self.entries.append(entry)
-            self.places.setdefault(entry.number, len(self.entries))
-            self.balances.append(self.balances[-1] + entry.amount)
 
 
 # The pattern: options, checks, and what else a run needs to know.

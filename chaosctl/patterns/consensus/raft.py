@@ -32,13 +32,12 @@ from chaosctl.patterns.consensus.state_machine import (
     SlotIs,
     Submit,
 )
+from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
     BecameLeader,
     ElectionStarted,
-    Executor,
     HeartbeatRounds,
     LeaderSeen,
-    Resource,
     SteppedDown,
     WhoLeads,
     WhoLeadsOk,

@@ -2,7 +2,8 @@
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.consensus.raft import LEADER, Replica, Voter
-from chaosctl.patterns.elections.leadership import NoFence, WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.fencing import NoFence
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 
 # Leader election.
 

@@ -24,13 +24,12 @@ from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.failure_detector import DetectorOptions, Suspicion
+from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
     BecameLeader,
     ElectionStarted,
-    Executor,
     HeartbeatRounds,
     LeaderSeen,
-    Resource,
     SteppedDown,
     WhoLeads,
     WhoLeadsOk,
@@ -94,8 +93,7 @@ class Member(Role["BullyOptions"]):
         self.is_electing = False
         self.is_outranked = False  # A member of higher rank has answered this attempt.
         self.suspicion = Suspicion(self)
-        # No coordinator is known. Start as if it were silent already, so that `watch` calls an election at once.
-        self.suspicion.detector.fresh_until = self.now()
+        self.suspicion.suspect_now()  # No coordinator is known, so `watch` calls an election at once.
         self.spawn(self.watch)
 
     async def watch(self) -> None:
@@ -214,11 +212,8 @@ class Member(Role["BullyOptions"]):
     # The majority rule.
 
     def is_quorum(self, members: set[str]) -> bool:
-        """Return whether these members are enough to serve: a majority of all, or half with the tie-breaker."""
-        if self.options.rule == "none":
-            return True
-        is_half = 2 * len(members) == len(self.members)
-        return len(members) >= majority(len(self.members)) or (is_half and self.options.tie_breaker in members)
+        """Return whether these members are enough to serve."""
+        return self.options.is_quorum(members, len(self.members))
 
     async def send_heartbeats(self) -> None:
         """Begin a round of heartbeats, to all members: one of higher rank will then take over."""
@@ -313,6 +308,17 @@ class BullyOptions(DetectorOptions, frozen=True):
     """A member without an answer by then counts as crashed (2 T_m + T_p in the paper)."""
     request_timeout: Timeout = 0.2
     """How long a member waits for the answer to a request that it forwards."""
+
+    def is_quorum(self, members: set[str], total: int) -> bool:
+        """Return whether these of `total` members may work: a majority, or half of them with the tie-breaker.
+
+        If the members split into two equal halves, only one half has the tie-breaker. With `rule = "none"`, any one
+        member is enough.
+        """
+        if self.rule == "none":
+            return bool(members)
+        is_half = 2 * len(members) == total
+        return len(members) >= majority(total) or (is_half and self.tie_breaker in members)
 
 
 BULLY = Pattern(

@@ -2,7 +2,7 @@
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.bully import Member
-from chaosctl.patterns.elections.leadership import NoFence
+from chaosctl.patterns.elections.fencing import NoFence
 
 
 class TieServes(Member):

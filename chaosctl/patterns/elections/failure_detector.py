@@ -184,6 +184,10 @@ class Suspicion:
         self.detector.record_heartbeat(now, number)
         self.is_suspected()  # Emits `Trusted` if this heartbeat ends a suspicion.
 
+    def suspect_now(self) -> None:
+        """Act as if the timeout had just ended."""
+        self.detector.fresh_until = self.role.now()
+
     def is_suspected(self) -> bool:
         """Return whether the node is suspected now, and emit an event if this has changed."""
         is_suspected = self.now() >= self.detector.fresh_until

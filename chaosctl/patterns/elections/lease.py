@@ -12,22 +12,24 @@ set back.
 
 This does not protect the resource that the leader writes to. A holder may be stopped after it has checked its lease,
 and its write may be late. So each write has the token, and the resource refuses a token that is lower than one it has
-seen (leadership.py). This works with any clock and any delay.
+seen (fencing.py). This works with any clock and any delay.
 
 C. Gray, D. Cheriton, "Leases: an efficient fault-tolerant mechanism for distributed file cache consistency" (1989),
 section 3.1, for leases; M. Burrows, "The Chubby lock service" (2006), section 2.4, and M. Kleppmann, "How to do
 distributed locking" (2016), for tokens.
 """
 
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import Options, Pattern, Placement, Rate, Timeout, Variants, majority
+from chaosctl.node.pattern import Options, Pattern, Placement, Rate, Timeout, majority
 from chaosctl.node.role import Role
-from chaosctl.patterns.elections.leadership import BecameLeader, Executor, Resource, SteppedDown, WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.fencing import Executor, NoFence, Resource
+from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown, WhoLeads, WhoLeadsOk
 
-# Messages. Clients' messages are in leadership.py.
+# Messages. Clients' messages are in leadership.py and fencing.py.
 
 
 class Ask(Message):
@@ -152,6 +154,16 @@ same time, and block each other, for ever.
 """
 
 
+@dataclass
+class LeaseRequest:
+    """One attempt to get or renew the lease, and the grantors that have answered it."""
+
+    token: int
+    sent_at: float
+    grants: set[str] = field(default_factory=set)
+    refusals: set[str] = field(default_factory=set)
+
+
 class Holder(Role["LeaseOptions"]):
     """Asks for the lease, renews it, and leads while it has it."""
 
@@ -161,12 +173,7 @@ class Holder(Role["LeaseOptions"]):
         self.rank = self.placement["holder"].index(self.node_id)
         self.highest_token: int = self.store.get("asked", int, 0)  # Used here, or reported by a grantor.
         self.known_holder: str | None = None
-
-        # The latest request, and the grantors that have answered it.
-        self.requested_token = self.highest_token
-        self.requested_at = 0.0
-        self.grants: set[str] = set()
-        self.refusals: set[str] = set()
+        self.request = LeaseRequest(self.highest_token, sent_at=0.0)  # The latest one.
 
         # The latest lease.
         self.token = 0
@@ -199,34 +206,32 @@ class Holder(Role["LeaseOptions"]):
         self.store.put("asked", token)
         await self.store.sync("ask")  # After a crash, this token must not be used again: late grants would count.
 
-        self.requested_token = token
-        self.requested_at = self.now()
-        self.grants = set()
-        self.refusals = set()
+        self.request = LeaseRequest(token, sent_at=self.now())
         for grantor in self.grantors:
             await self.send(grantor, Ask(token=token))
 
     async def release(self) -> None:
         """Give back the grants of a request that has failed."""
         assert not self.is_leading, "the lease may rest on these grants"
-        if not self.grants:
+        if not self.request.grants:
             return
-        self.grants = set()
+        self.request.grants = set()
         # More grants of this token may still arrive, but the grantors are about to forget them, so they must not make
         # this node lead. Backdating the request puts `lease_end` in the past, and `on_granted` then does nothing.
-        self.requested_at = -self.options.duration
-        release = Release(token=self.requested_token)
+        self.request.sent_at = -self.options.duration
+        release = Release(token=self.request.token)
         for grantor in self.grantors:
             await self.send(grantor, release)
 
     async def on_granted(self, granted: Granted) -> None:
         """Lead once a majority of all grantors has granted this token, for the rest of its time."""
-        if granted.token != self.requested_token:
+        if granted.token != self.request.token:
             return
-        self.grants.add(granted.src)
+        self.request.grants.add(granted.src)
         remaining = self.lease_end() - self.now()
-        # Do nothing if there is no majority yet, if an earlier grant has completed it, or if the time is already up.
-        if len(self.grants) < majority(len(self.grantors)) or self.token == granted.token or remaining <= 0:
+        has_majority = len(self.request.grants) >= majority(len(self.grantors))
+        is_counted = self.token == granted.token  # An earlier grant has completed the majority.
+        if not has_majority or is_counted or remaining <= 0:
             return
 
         self.token = granted.token
@@ -242,7 +247,7 @@ class Holder(Role["LeaseOptions"]):
 
     def lease_end(self) -> float:
         """Return when the lease ends for its holder: early enough even if its clock runs slowly."""
-        return self.requested_at + self.options.duration * (1 - self.options.drift)
+        return self.request.sent_at + self.options.duration * (1 - self.options.drift)
 
     async def stop_after(self, token: int, remaining: float) -> None:
         """Stop leading when the lease under this token ends, unless it was renewed."""
@@ -254,11 +259,11 @@ class Holder(Role["LeaseOptions"]):
     async def on_refused(self, refused: Refused) -> None:
         """Learn the highest token and the holder. Give up once a majority is out of reach."""
         self.highest_token = max(self.highest_token, refused.token)
-        if self.is_leading or refused.asked != self.requested_token:
+        if self.is_leading or refused.asked != self.request.token:
             return
         self.known_holder = refused.holder or None
-        self.refusals.add(refused.src)
-        if len(self.refusals) > len(self.grantors) - majority(len(self.grantors)):
+        self.request.refusals.add(refused.src)
+        if len(self.request.refusals) > len(self.grantors) - majority(len(self.grantors)):
             await self.release()
 
     async def on_who_leads(self, request: WhoLeads) -> None:
@@ -268,6 +273,19 @@ class Holder(Role["LeaseOptions"]):
             return
         hint = self.known_holder if self.known_holder != self.node_id else None
         await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text="no lease", leader=hint))
+
+
+# A broken variant, which overrides one step.
+
+
+class CountsFromReceipt(Holder):
+    """Counts the lease from the moment when the grant arrives. It ends too late, by the delay of the message."""
+
+    violates = "leases-disjoint"
+
+    def lease_end(self) -> float:
+        """Return the end of a lease that begins now."""
+        return self.now() + self.options.duration * (1 - self.options.drift)
 
 
 # The pattern: options, checks, and what else a run needs to know.
@@ -316,7 +334,7 @@ LEASE = Pattern(
     leader_event="became_leader",
     stepped_down_event="stepped_down",
     grace=1.5,  # Seconds after the last fault within which the system must serve again.
-    broken=Variants("chaosctl.patterns.elections.lease_broken:BROKEN"),
+    broken={"no-fence": NoFence, "from-receipt": CountsFromReceipt},
     sometimes=("became_leader", "stepped_down"),
     quorum=majority,
     quorum_role="grantor",

@@ -23,13 +23,12 @@ from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.failure_detector import DetectorOptions, Suspicion
+from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
     BecameLeader,
     ElectionStarted,
-    Executor,
     HeartbeatRounds,
     LeaderSeen,
-    Resource,
     SteppedDown,
     WhoLeads,
     WhoLeadsOk,
@@ -94,7 +93,7 @@ class RingMember(Role["RingOptions"]):
         # A timeout for whatever this member waits for: the leader's announcement, the end of an election or, as the
         # leader, a majority. A new `Suspicion` starts it again.
         self.suspicion = Suspicion(self)
-        self.suspicion.detector.fresh_until = self.now()  # No leader is known, so the first timeout ends at once.
+        self.suspicion.suspect_now()  # No leader is known, so the first timeout ends at once.
         self.spawn(self.watch)
         self.spawn(self.ping_skipped)
 

@@ -1,7 +1,8 @@
 """Broken variants: common bugs in elections on a ring."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.elections.leadership import NoFence, WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.fencing import NoFence
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from chaosctl.patterns.elections.ring import RingMember
 
 
