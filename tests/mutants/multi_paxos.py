@@ -110,8 +110,8 @@ MULTI_PAXOS = (
         edits=(
             Edit(
                 "LogProposer.on_accepted_slot",
-                old="self.accepted_by[accepted.slot].add(accepted.src)",
-                new='self.accepted_by[accepted.slot].add(f"{accepted.src} {len(self.accepted_by[accepted.slot])}")',
+                old="accepted_by.add(accepted.src)",
+                new='accepted_by.add(f"{accepted.src} {len(accepted_by)}")',
             ),
         ),
         check="agreement",

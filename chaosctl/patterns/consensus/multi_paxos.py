@@ -143,6 +143,13 @@ TIMER_MARGIN_S = 0.001
 """The election timer sleeps this much longer, so that rounding cannot wake it just before its deadline."""
 
 
+class OpenSlot(NamedTuple):
+    """A command that the leader has proposed and that is not chosen yet, and the acceptors that have accepted it."""
+
+    command: Command
+    accepted_by: set[str]
+
+
 class LogProposer(Role["MultiPaxosOptions"]):
     """Proposes commands while it leads. On disk: the last round that it used.
 
@@ -162,8 +169,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
         # has seen chosen, or that an earlier leader may have had chosen.
         self.read_slot = 0
         self.promises: dict[str, ProposalsBySlot] = {}  # By acceptor.
-        self.proposed: dict[int, Command] = {}  # By slot, until the command is chosen.
-        self.accepted_by: dict[int, set[str]] = {}  # The acceptors of each slot in `proposed`.
+        self.open_slots: dict[int, OpenSlot] = {}
         self.reset_election_timer()
         self.spawn(self.run_election_timer)
 
@@ -200,7 +206,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
         the old ballot must not go out under the new one.
         """
         leading = Leading(ballot=ballot, last=self.last_slot)
-        proposed = dict(self.proposed)
+        open_slots = dict(self.open_slots)
         if self.options.lease:
             await self.tell_acceptors(AskLease(ballot=ballot, number=self.lease.record_request(self.now())))
         for node in self.placement["proposer"]:
@@ -209,10 +215,10 @@ class LogProposer(Role["MultiPaxosOptions"]):
             if node not in self.placement["proposer"]:  # Else the proposer beside it tells it.
                 await self.send(node, LeaderIs(leader=self.node_id, last=leading.last))
 
-        for slot, command in proposed.items():
+        for slot, (command, accepted_by) in open_slots.items():
             accept = AcceptSlot(ballot=ballot, slot=slot, command=command)
             for acceptor in self.placement["acceptor"]:
-                is_unanswered = slot in self.accepted_by and acceptor not in self.accepted_by[slot]
+                is_unanswered = slot in self.open_slots and acceptor not in accepted_by
                 if self.leads(ballot) and is_unanswered:
                     await self.send(acceptor, accept)
 
@@ -248,8 +254,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
         ballot = self.ballot
         self.state = LEADER
         self.leader = self.node_id
-        self.proposed = {}
-        self.accepted_by = {}
+        self.open_slots = {}
         self.emit(BecameLeader(term=self.term_of(ballot), votes=sorted(self.promises)))
         reported = self.highest_accepted()
         self.last_slot = self.read_slot = max([self.chosen_up_to, *reported])
@@ -272,28 +277,27 @@ class LogProposer(Role["MultiPaxosOptions"]):
 
     async def on_submit(self, submit: Submit) -> None:
         """Propose a command for the next free slot, unless it is proposed already."""
-        if self.state == LEADER and submit.command not in self.proposed.values():
+        if self.state == LEADER and all(slot.command != submit.command for slot in self.open_slots.values()):
             self.last_slot += 1
             await self.propose(self.ballot, self.last_slot, submit.command)
 
     async def propose(self, ballot: Ballot, slot: int, command: Command) -> None:
         """Phase 2(a), if this node still leads under this ballot."""
         if self.leads(ballot):
-            self.proposed[slot] = command
-            self.accepted_by[slot] = set()
+            self.open_slots[slot] = OpenSlot(command, accepted_by=set())
             self.emit(Proposed(slot=slot, ballot=ballot, value=command))
             await self.tell_acceptors(AcceptSlot(ballot=ballot, slot=slot, command=command))
 
     async def on_accepted_slot(self, accepted: AcceptedSlot) -> None:
         """Tell every store once a majority has accepted the slot under this ballot: its command is chosen."""
-        if self.state != LEADER or accepted.ballot != self.ballot or accepted.slot not in self.accepted_by:
+        if not self.leads(accepted.ballot) or accepted.slot not in self.open_slots:
             return
-        assert accepted.slot in self.proposed, "acceptors accept only what this node proposed"
-        self.accepted_by[accepted.slot].add(accepted.src)
-        if len(self.accepted_by[accepted.slot]) >= self.phase_2_quorum():
-            del self.accepted_by[accepted.slot]
+        command, accepted_by = self.open_slots[accepted.slot]
+        accepted_by.add(accepted.src)
+        if len(accepted_by) >= self.phase_2_quorum():
+            del self.open_slots[accepted.slot]
             self.read_slot = max(self.read_slot, accepted.slot)
-            chosen = Chosen(commands=[(accepted.slot, self.proposed.pop(accepted.slot))])
+            chosen = Chosen(commands=[(accepted.slot, command)])
             for node in self.placement["store"]:
                 await self.send(node, chosen)
 
@@ -311,7 +315,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
 
     async def on_lease_granted(self, granted: LeaseGranted) -> None:
         """Count an acceptor that granted the lease under this ballot."""
-        if self.state == LEADER and granted.ballot == self.ballot:
+        if self.leads(granted.ballot):
             self.lease.record_grant(granted.src, granted.number)
 
     async def on_ask_slot(self, ask: AskSlot) -> None:

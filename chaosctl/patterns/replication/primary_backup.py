@@ -23,13 +23,13 @@ copied yet; the old primary counts them when it returns (event `discarded`). Wit
 promote themselves, which is wrong in a partition (no_partition.py).
 """
 
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Duration, Interval, Pattern, Timeout, Variants
 from chaosctl.node.requests import request_id_of
-from chaosctl.node.role import Role
+from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.elections.failure_detector import DetectorOptions, Suspicion
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
@@ -128,9 +128,6 @@ class Discarded(Event):
 # The servers.
 
 
-AnswerT = TypeVar("AnswerT", bound=Message)
-
-
 class Server(Role["PrimaryBackupOptions"]):
     """One of the two copies, on the first two nodes. The others only forward requests to the primary.
 
@@ -215,7 +212,7 @@ class Server(Role["PrimaryBackupOptions"]):
         if not self.is_leading:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "no backup, or another view")
 
-    async def forward(self, request: Message, answer: type[AnswerT]) -> AnswerT:
+    async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
         """Ask the primary. If it fails or does not answer, so does this request.
 
         The primary may itself wait `request_timeout` for its backup, so this node waits twice as long.
@@ -335,7 +332,8 @@ class Server(Role["PrimaryBackupOptions"]):
 
     def has_partner(self) -> bool:
         """Return whether this node is one of two in the newest view."""
-        return self.view == self.newest_view and bool(self.view.backup) and self.node_id in self.view
+        view = self.view
+        return view == self.newest_view and bool(view.backup) and self.node_id in (view.primary, view.backup)
 
     def go_alone(self) -> None:
         """Begin the next view without the other copy. This node leads it once it is on disk."""

@@ -115,8 +115,9 @@ class CopiesDiffer(Event):
 class Round:
     """A client's operation at its coordinator."""
 
+    number: int
     request: Read | Write
-    is_saved: bool = True
+    is_saved: bool
     """The coordinator has on disk that it has seen this request. A read does not need this, and begins with True.
 
     The second phase of a write waits for it. Otherwise, after a crash, a duplicate of the request would look new, and
@@ -151,42 +152,40 @@ class Replica(Role["RegisterOptions"]):
     async def on_write(self, write: Write) -> None:
         """Begin a write. The request is saved during the first phase."""
         if claim_request(self.store, write):
-            number, round_ = self.begin(write, is_saved=False)
+            round_ = self.begin(write)
             await self.store.sync("request")
             round_.is_saved = True
-            await self.begin_second_phase(number, round_)
+            await self.begin_second_phase(round_)
 
-    def begin(self, request: Read | Write, *, is_saved: bool = True) -> tuple[int, Round]:
-        """Begin the first phase, and return the new round with its number."""
+    def begin(self, request: Read | Write) -> Round:
+        """Begin the first phase, and return the new round."""
         self.last_round += 1
         number = self.starts * ROUNDS_PER_START + self.last_round
-        round_ = Round(request, is_saved=is_saved)
+        round_ = Round(number, request, is_saved=isinstance(request, Read))
         self.rounds[number] = round_
-        self.spawn(self.retransmit, number)
-        return number, round_
+        self.spawn(self.retransmit, round_)
+        return round_
 
-    async def retransmit(self, number: int) -> None:
+    async def retransmit(self, round_: Round) -> None:
         """Repeat the messages of the present phase until a quorum has answered. After `request_timeout`, give up."""
         deadline = self.now() + self.options.request_timeout
-        while number in self.rounds and self.now() < deadline:
-            round_ = self.rounds[number]
+        while round_.number in self.rounds and self.now() < deadline:
             for node in self.replicas_of(round_.request.key):
-                await self.send_phase(node, number, round_)
+                await self.send_phase(node, round_)
             await self.sleep(self.options.retry)
 
-        if number in self.rounds:
-            round_ = self.rounds.pop(number)
+        if self.rounds.pop(round_.number, None):
             # The first phase changes nothing, so the client can be told that its request failed. Once the second phase
             # has begun, some replicas may have the value, and TIMEOUT says that the outcome is unknown.
             had_no_effect = round_.update is None
             code = ErrorCode.TEMPORARILY_UNAVAILABLE if had_no_effect else ErrorCode.TIMEOUT
             await self.reply(round_.request, Error(code=code, text="no quorum"))
 
-    async def send_phase(self, node: str, number: int, round_: Round) -> None:
+    async def send_phase(self, node: str, round_: Round) -> None:
         """Send the message of the present phase to a replica, unless it has answered."""
         if round_.update is None:
             if node not in round_.answers:
-                await self.send(node, Query(round=number, key=round_.request.key))
+                await self.send(node, Query(round=round_.number, key=round_.request.key))
         elif node not in round_.stored_at:
             await self.send(node, round_.update)
 
@@ -195,14 +194,14 @@ class Replica(Role["RegisterOptions"]):
         round_ = self.rounds.get(answer.round)
         if round_ is not None and round_.update is None:
             round_.answers[answer.src] = Copy(answer.timestamp, answer.value)
-            await self.begin_second_phase(answer.round, round_)
+            await self.begin_second_phase(round_)
 
-    async def begin_second_phase(self, number: int, round_: Round) -> None:
+    async def begin_second_phase(self, round_: Round) -> None:
         """Begin the second phase once a quorum has answered the first."""
         assert round_.update is None, "the second phase begins once"
-        if round_.is_saved and number in self.rounds and len(round_.answers) >= self.quorum(self.options.r):
+        if round_.is_saved and round_.number in self.rounds and len(round_.answers) >= self.quorum(self.options.r):
             timestamp, value = self.choose_copy(round_)
-            round_.update = Update(round=number, key=round_.request.key, timestamp=timestamp, value=value)
+            round_.update = Update(round=round_.number, key=round_.request.key, timestamp=timestamp, value=value)
             for node in self.replicas_of(round_.request.key):
                 await self.send(node, round_.update)
 

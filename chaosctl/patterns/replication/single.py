@@ -5,16 +5,14 @@ true for reads too: otherwise a client could read a value that a crash then take
 whatever the network does. The price: while the first node is down or isolated, no client is served.
 """
 
-from typing import Any, TypeVar
+from typing import Any
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Options, Pattern, Timeout
 from chaosctl.node.requests import claim_request
-from chaosctl.node.role import Role
+from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
-
-AnswerT = TypeVar("AnswerT", bound=Message)
 
 
 class SingleOptions(Options, frozen=True):
@@ -78,7 +76,7 @@ class Server(Role[SingleOptions]):
         """Return whether another node has the data."""
         return self.node_id != self.nodes[0]
 
-    async def forward(self, request: Message, answer: type[AnswerT]) -> AnswerT:
+    async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
         """Ask the node that has the data. If it refuses or does not answer, so does this node."""
         return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)
 
