@@ -47,6 +47,27 @@ script = [
 SUSPECT_S = 0.25
 COLD_STARTUP_S = 0.3 + 2 / 10  # `start_cost`, and two tasks at the `load_rate`.
 
+WORKER_AND_LEADER_CRASH_DURING_A_SYNC = """
+name = "unsynced-result"
+duration = "2s"
+seed = 1
+faults = [
+  { kind = "disk", mode = "slow", sync = "300ms", target = "n3", at = "500ms", duration = "600ms" },
+  { kind = "crash", target = "n3", at = "1050ms", restart_after = "100ms" },
+  { kind = "crash", target = "n1", at = "1050ms" },
+]
+[system]
+pattern = "leader-workers"
+nodes = 3
+options = { standby = "cold", checkpoint = "5s" }
+[workload]
+clients = 1
+script = [
+  { at = "900ms", node = "n2", f = "task", value = 1 },
+  { at = "1800ms", node = "n2", f = "task", value = 2 },
+]
+"""
+
 TASK_MESSAGES = {"submit", "accept", "assign", "done", "release", "append", "append_ok", "submit_ok"}
 
 
@@ -97,3 +118,9 @@ def test_batching_lifts_the_leaders_throughput_limit(simulate, batch, tasks_per_
     tasks = successful_calls(run.finished.recording, "task")
     after_warm_up = [task for task in tasks if to_ns(1) <= task.ended_ns < to_ns(3)]
     assert len(after_warm_up) / 2 == pytest.approx(tasks_per_s, rel=0.05)
+
+
+def test_worker_reports_no_result_that_a_crash_can_lose(simulate):
+    for seed in range(1, 6):  # The seed decides whether the sync survives the crash.
+        run = simulate(WORKER_AND_LEADER_CRASH_DURING_A_SYNC, seed=seed)
+        assert run.verdict == "pass", run.why

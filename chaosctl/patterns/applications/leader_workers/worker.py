@@ -88,11 +88,13 @@ class Worker(Role[LeaderWorkersOptions]):
             if self.jobs[task] is not job:
                 continue  # It was assigned again while it ran: start over with the new fence.
 
-            del self.jobs[task]
             held = HeldTask(task, job.fence, run=f"{self.node_id}/{job.fence.epoch}.{job.fence.number}")
-            self.results[task] = held
             self.store.put(f"held/{task}", held)
             await self.store.sync("result")
+            # Only now may a leader hear of the result. Until here, `Recall` reports the task as unfinished.
+            self.results[task] = held
+            if self.jobs[task] is job:  # Else it was assigned again during the sync.
+                del self.jobs[task]
             await self.send(self.leader, Done(held=held))
         self.is_working = False
 
