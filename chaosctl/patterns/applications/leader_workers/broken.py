@@ -18,7 +18,9 @@ class TableInMemory(Supervisor):
     """Keeps the tasks only in memory. A leader that restarts has lost them."""
 
     violates = "no-task-lost"
-    table_class = VolatileTable
+
+    def read_table(self) -> TaskTable:
+        return VolatileTable(self.store)
 
 
 class UnfencedTable(TaskTable):
@@ -32,7 +34,9 @@ class TakesTwice(Supervisor):
     """Counts every reported run of a task. If a worker was only slow, its task counts twice."""
 
     violates = "one-effect-a-task"
-    table_class = UnfencedTable
+
+    def read_table(self) -> TaskTable:
+        return UnfencedTable(self.store)
 
 
 class SwitchesByItself(Supervisor):

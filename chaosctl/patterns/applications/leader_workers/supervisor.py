@@ -51,11 +51,9 @@ from chaosctl.patterns.elections.failure_detector import Suspicion
 class Supervisor(Role[LeaderWorkersOptions]):
     """A node that may lead. `leader_term` is None while it stands by."""
 
-    table_class = TaskTable  # Broken variants replace it.
-
     async def start(self) -> None:
         """Restart with the table that was synced. The last leader tries to lead again, the others stand by."""
-        self.table = self.table_class(self.store)
+        self.table = self.read_table()
         self.epoch: int = self.store.get("epoch", int, 0)
         is_first_leader = self.node_id == self.placement["supervisor"][0] and self.options.switch != "election"
         self.has_led: bool = self.store.get("has-led", bool, is_first_leader)  # It was the last leader.
@@ -70,6 +68,10 @@ class Supervisor(Role[LeaderWorkersOptions]):
         self.clock = ForwardClock(self)
         self.suspicion = Suspicion(self)
         self.spawn(self.stand_by)
+
+    def read_table(self) -> TaskTable:
+        """Return the table as it is on disk."""
+        return TaskTable(self.store)
 
     def quorum(self) -> int:
         """Return how many arbiters decide: a majority. Without a standby, no other node can lead, and one is enough."""
