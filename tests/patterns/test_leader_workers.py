@@ -8,7 +8,13 @@ from collections import Counter
 import pytest
 
 from chaosctl.analysis.history.calls import successful_calls
+from chaosctl.node.clock import ForwardClock
+from chaosctl.node.role import Role
+from chaosctl.patterns.applications.leader_workers.leader import LeaderTerm
+from chaosctl.patterns.applications.leader_workers.protocol import LeaderWorkersOptions, SteppedDown, View
+from chaosctl.patterns.applications.leader_workers.table import TaskTable
 from chaosctl.support.units import to_ns
+from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages
 
 DURATION_NS = to_ns(1.1)  # The duration of ONE_TASK.
@@ -124,3 +130,21 @@ def test_worker_reports_no_result_that_a_crash_can_lose(simulate):
     for seed in range(1, 6):  # The seed decides whether the sync survives the crash.
         run = simulate(WORKER_AND_LEADER_CRASH_DURING_A_SYNC, seed=seed)
         assert run.verdict == "pass", run.why
+
+
+@pytest.mark.trio
+@pytest.mark.parametrize("point", ["take-over", "replay"])
+async def test_leader_that_steps_down_during_a_sync_reports_nothing_more(point):
+    calls = FakeCalls("n2", ["n1", "n2"], LeaderWorkersOptions(standby="cold"), ["supervisor", "worker", "arbiter"])
+    role = Role(calls)
+    term = LeaderTerm(role, TaskTable(role.store), ForwardClock(role), epoch=2, quorum=1)
+    term.roster.record_arbiter("n2", (2, 0), now=0.0)
+    term.recalled = {"n1": [], "n2": []}
+
+    async def step_down_meanwhile(name: str) -> None:
+        if name == point:
+            term.end("newer-epoch")
+
+    calls.store.sync = step_down_meanwhile
+    await term.begin(View(epoch=1, leader="n1"), "detector")
+    assert calls.first_arguments("emit")[-1] == SteppedDown(epoch=2, why="newer-epoch")

@@ -103,17 +103,19 @@ class LeaderTerm:
         if is_switch and is_cold:
             self.table.save_is_replayed(is_replayed=False)
         await self.role.store.sync("take-over")
+        if self.is_over:  # A newer epoch began during the sync.
+            return
 
         # A crash may have interrupted an earlier take-over of this node.
         is_incomplete = not self.table.is_replayed
         self.role.emit(LeadsEpoch(epoch=self.epoch, by=reason))
         self.role.spawn(self.send_heartbeats)
         await self.wait_until_ready(needs_recalls=is_incomplete)
+        if is_incomplete and not self.is_over:
+            await self.replay()
         if self.is_over:
             return
 
-        if is_incomplete:
-            await self.replay()
         # An open task stays with the worker that had it. If no result comes in time, `send_heartbeats` moves it.
         for entry in self.table.entries.values():
             if entry.run:
