@@ -11,19 +11,19 @@ assignments of one task, so that a worker can ignore an assignment that is repea
 from dataclasses import dataclass
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.messages import (
+from chaosctl.patterns.applications.leader_workers.protocol import (
     NO_FENCE,
     Assign,
     Done,
     Fence,
     HeldTask,
+    LeaderWorkersOptions,
     Obeyed,
     Recall,
     Recalled,
     Release,
     Started,
 )
-from chaosctl.patterns.applications.leader_workers.options import LeaderWorkersOptions
 
 
 class Worker(Role[LeaderWorkersOptions]):
@@ -88,11 +88,13 @@ class Worker(Role[LeaderWorkersOptions]):
             if self.jobs[task] is not job:
                 continue  # It was assigned again while it ran: start over with the new fence.
 
-            del self.jobs[task]
             held = HeldTask(task, job.fence, run=f"{self.node_id}/{job.fence.epoch}.{job.fence.number}")
-            self.results[task] = held
             self.store.put(f"held/{task}", held)
             await self.store.sync("result")
+            # Only now may a leader hear of the result. Until here, `Recall` reports the task as unfinished.
+            self.results[task] = held
+            if self.jobs[task] is job:  # Else it was assigned again during the sync.
+                del self.jobs[task]
             await self.send(self.leader, Done(held=held))
         self.is_working = False
 
