@@ -285,6 +285,10 @@ class ServiceTable(Table):
         return service_text(self.start, self.endpoints, self.kind)
 
 
+MAX_NODES = 100
+"""With more nodes, a run would measure the machine and not the system."""
+
+
 class SystemTable(TableWithOptions):
     """What is tested: a built-in pattern, your own node or your own service."""
 
@@ -428,8 +432,8 @@ class SystemTable(TableWithOptions):
         """Return n1..nN, or the names that the file gives."""
         if self.has_named_services:
             return [node for nodes in self.replicas().values() for node in nodes]
-        if isinstance(self.nodes, int):
-            return [f"n{number}" for number in range(1, self.nodes + 1)]
+        if isinstance(self.nodes, int):  # Validation needs the names before it rejects a count that fills the memory.
+            return [f"n{number}" for number in range(1, min(self.nodes, MAX_NODES) + 1)]
         return list(self.nodes)
 
 

@@ -23,6 +23,7 @@ from chaosctl.experiment.default_plan import DEFAULT_RATE, DefaultPlan, default_
 from chaosctl.experiment.model import (
     APPLICATION_WORKLOAD,
     CLIENT_TIMEOUT_S,
+    MAX_NODES,
     SINGLE_SERVICE_NAME,
     NetworkTable,
     SystemTable,
@@ -41,7 +42,6 @@ from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.tables import TableBuilder
 from chaosctl.experiment.toml.type_hints import is_share
-from chaosctl.experiment.validation.tables import MAX_NODES
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share
 
 CAS_SHARE = 0.2

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.model import SystemTable
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import MAX_DIAGNOSTICS
 from chaosctl.experiment.toml.parsing import MAX_FILE_BYTES
@@ -174,6 +175,12 @@ def test_errors_beyond_the_limit_are_only_counted(catalogue):
 def test_unworkable_options_are_rejected(pattern, options, workload, path):
     text = write_experiment(pattern, system={"options": options}, workload=workload)
     assert find_error_paths(text, real_catalogue()) == [path]
+
+
+def test_a_huge_number_of_nodes_is_rejected_before_each_gets_a_name(catalogue):
+    with pytest.raises(BadInput, match="must be from 1 to 100 nodes"):
+        load(MINIMAL_EXPERIMENT, catalogue, overrides=["system.nodes=1000000"])
+    assert len(SystemTable(nodes=1_000_000).node_names()) == 100
 
 
 def test_reversed_range_is_rejected():

@@ -8,16 +8,13 @@ ask `has_error_at`, so that one mistake gives only one message.
 import re
 from functools import reduce
 
-from chaosctl.experiment.model import is_client
+from chaosctl.experiment.model import MAX_NODES, is_client
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import reject_dates
 from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, SUBJECT_KEYS, Scope
 from chaosctl.experiment.validation.thresholds import check_threshold
 from chaosctl.experiment.values import duration_text
-
-MAX_NODES = 100
-"""With more nodes, a run would measure the machine and not the system."""
 
 MAX_NAME_CHARS = 100
 
