@@ -8,18 +8,15 @@ Samplers keep no state, so equal generators give equal samples.
 
 from collections.abc import Callable
 from functools import partial
-from math import ceil, exp
+from math import exp
 from random import Random
 
 import msgspec
 
-from chaosctl.experiment.model import Constant, Experiment, Exponential, Latency, Lognormal, Uniform
+from chaosctl.experiment.model import Constant, Exponential, Latency, Lognormal, Uniform
 
 MIN_LATENCY_S = 0.001
 """Timers of real processes cannot tell a shorter latency from none."""
-
-MAX_LOCAL_ROUND_TRIP_S = 0.02
-"""The default timeouts of patterns and clients suit round trips up to this length."""
 
 
 Sampler = Callable[[Random], float]
@@ -61,17 +58,6 @@ def typical_s(latency: Latency) -> float:
         case _:
             raise ValueError(f"unknown distribution {latency.distribution!r}")
     return max(mean, MIN_LATENCY_S)
-
-
-def round_trip_s(experiment: Experiment) -> float:
-    """Return how long an answer from another node takes: there and back, with a disk sync in between."""
-    return 2 * typical_s(experiment.network.latency) + experiment.disk.sync
-
-
-def timeout_factor(experiment: Experiment) -> int:
-    """Return by which factor default timeouts grow on the experiment's network; 1 on a local one."""
-    ratio = round_trip_s(experiment) / MAX_LOCAL_ROUND_TRIP_S
-    return ceil(round(ratio, 6))  # Floating-point error must not lift a whole ratio to the next number.
 
 
 # These are module-level functions and not closures, so that samplers can be pickled.

@@ -20,10 +20,10 @@ from chaosctl.experiment.compose.project import is_compose_file
 from chaosctl.experiment.compose.services import add_compose_services
 from chaosctl.experiment.compose.starter import read_experiment_file
 from chaosctl.experiment.credentials import hide_secrets
-from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.service import expand_short_form
+from chaosctl.experiment.timeouts import timeout_factor
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse

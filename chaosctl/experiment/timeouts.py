@@ -18,11 +18,14 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.experiment.latency import MIN_LATENCY_S, round_trip_s, timeout_factor
+from chaosctl.experiment.latency import MIN_LATENCY_S, typical_s
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment
 from chaosctl.experiment.validation.options import duration_options
 from chaosctl.experiment.values import duration_text
 from chaosctl.node.pattern import Interval, Pattern, Pause, Timeout
+
+MAX_LOCAL_ROUND_TRIP_S = 0.02
+"""The default timeouts of patterns and clients suit round trips up to this length."""
 
 TIMEOUTS_IN_A_ROW = 2
 """How often each timeout may expire until a system serves again. An election may fail once, if two nodes compete."""
@@ -37,22 +40,37 @@ MAX_AWAITED_S = 60.0
 """An option that is longer than this and than the experiment means "never", as in `reconcile = "1h"`."""
 
 
-class _Option(NamedTuple):
-    """An option of a pattern whose value is a duration."""
-
-    name: str
-    annotation: object
-    local_default_s: float
-    given_s: float | None
-    """The value in the file, if it sets one."""
+def round_trip_s(experiment: Experiment) -> float:
+    """Return how long an answer from another node takes: there and back, with a disk sync in between."""
+    return 2 * typical_s(experiment.network.latency) + experiment.disk.sync
 
 
-class _TimeoutSetting(NamedTuple):
-    """A timeout under its key in the file, with its value in this run and the default for this network."""
+def timeout_factor(experiment: Experiment) -> int:
+    """Return by which factor default timeouts grow on the experiment's network; 1 on a local one."""
+    ratio = round_trip_s(experiment) / MAX_LOCAL_ROUND_TRIP_S
+    return ceil(round(ratio, 6))  # Floating-point error must not lift a whole ratio to the next number.
+
+
+class _Setting(NamedTuple):
+    """A duration that the file may set: an option of the pattern, or the timeout of clients."""
 
     key: str
-    value_s: float
+    """Its dotted key in the file."""
+    given_s: float | None
+    """The value in the file, if it sets one."""
+    local_default_s: float
     default_s: float
+    """The default on the network of this experiment."""
+    is_timeout: bool
+
+    @property
+    def value_s(self) -> float:
+        return self.default_s if self.given_s is None else self.given_s
+
+    @property
+    def has_grown(self) -> bool:
+        """Whether the run uses a default that is longer than on a local network."""
+        return self.given_s is None and self.default_s != self.local_default_s
 
 
 class Timeouts:
@@ -60,79 +78,53 @@ class Timeouts:
 
     def __init__(self, experiment: Experiment, pattern: Pattern | None) -> None:
         self._experiment = experiment
-        self._pattern = pattern
         self._round_trip_s = round_trip_s(experiment)
-        self._network_factor = timeout_factor(experiment)
-        self._options = _read_options(pattern, experiment.system.options) if pattern else []
-        self._given_timeouts = [
-            option for option in self._options if option.annotation == Timeout and option.given_s is not None
-        ]
+        self._factor = timeout_factor(experiment)
+        self._has_elections = pattern is not None and pattern.leader_event is not None
+        self._options = _read_options(pattern, experiment.system.options, self._factor) if pattern else {}
+        self._client_timeout = _Setting(
+            "workload.timeout",
+            given_s=experiment.workload.given_timeout,
+            local_default_s=CLIENT_TIMEOUT_S,
+            default_s=self._factor * CLIENT_TIMEOUT_S,
+            is_timeout=True,
+        )
 
     # The values in this run.
 
     @property
     def seconds_by_option(self) -> dict[str, float]:
-        return {option.name: self._value_s(option) for option in self._options}
+        return {name: option.value_s for name, option in self._options.items()}
 
     @property
     def node_options(self) -> dict[str, Any]:
         """The options that nodes get: those of the file, and the defaults that have grown."""
-        return self._experiment.system.options | self._grown_defaults()
+        grown_defaults = {name: option.default_s for name, option in self._options.items() if option.has_grown}
+        return self._experiment.system.options | grown_defaults
 
     def extra_recovery_s(self, local_recovery_s: float) -> float:
         """Return how much longer a pattern may need to recover than with its default options on a local network."""
         # If all default timeouts are five times as long, so is the recovery: it takes four local recoveries longer.
-        grown_defaults_s = (self._network_factor - 1) * local_recovery_s
+        grown_defaults_s = (self._factor - 1) * local_recovery_s
 
         # The file may set options above their defaults. The recovery may have to wait for each of them in turn.
-        awaited_options = [option for option in self._options if not self._means_never(option)]
-        longer_options_s = sum(max(0.0, self._value_s(option) - self._default_s(option)) for option in awaited_options)
+        awaited_options = [option for option in self._options.values() if not self._means_never(option)]
+        longer_options_s = sum(max(0.0, option.value_s - option.default_s) for option in awaited_options)
 
         # The messages of the recovery itself are slower too, compared with the fastest possible round trip.
         fastest_round_trip_s = 2 * MIN_LATENCY_S
         slower_messages_s = ROUND_TRIPS_IN_A_ROW * (self._round_trip_s - fastest_round_trip_s)
         return grown_defaults_s + TIMEOUTS_IN_A_ROW * longer_options_s + slower_messages_s
 
-    def _value_s(self, option: _Option) -> float:
-        return self._default_s(option) if option.given_s is None else option.given_s
-
-    def _default_s(self, option: _Option) -> float:
-        """Return the default of an option on the experiment's network."""
-        factor = 1
-        if option.annotation == Timeout:
-            factor = self._network_factor
-        elif option.annotation in (Interval, Pause):
-            factor = self._interval_factor()
-        return round(factor * option.local_default_s, 9)  # Removes floating-point noise.
-
-    def _interval_factor(self) -> int:
-        """Return by how much the defaults of intervals and pauses grow: at most as much as any timeout in the file.
-
-        Suppose that the network asks for a factor of 5, but the file only doubles the election timeout. Heartbeats that
-        were 5 times as rare could come after that timeout has expired. So they become only twice as rare.
-        """
-        factor = self._network_factor
-        for timeout in self._given_timeouts:
-            ratio = self._value_s(timeout) / timeout.local_default_s
-            factor = min(factor, int(round(ratio, 6)))  # In floating point, 0.3 / 0.1 is just below 3.
-        return max(1, factor)  # A default never shrinks, not even if the file shortens a timeout.
-
-    def _grown_defaults(self) -> dict[str, float]:
-        return {
-            option.name: self._default_s(option)
-            for option in self._options
-            if option.given_s is None and self._default_s(option) != option.local_default_s
-        }
-
-    def _means_never(self, option: _Option) -> bool:
-        return self._value_s(option) > max(self._network_factor * MAX_AWAITED_S, self._experiment.duration)
+    def _means_never(self, option: _Setting) -> bool:
+        return option.value_s > max(self._factor * MAX_AWAITED_S, self._experiment.duration)
 
     # What the user should know or change.
 
     @property
     def too_short_options(self) -> tuple[str, ...]:
         """The timeouts in the file that are so short that even a correct protocol may make no progress."""
-        return tuple(option.name for option in self._given_timeouts if self._is_too_short(self._setting(option)))
+        return tuple(name for name, option in self._options.items() if self._is_too_short(option))
 
     @property
     def advice(self) -> str:
@@ -141,53 +133,40 @@ class Timeouts:
 
     def notes(self) -> Iterator[str]:
         """Yield what a user should know before a run: grown defaults, and times that are too short or too long."""
-        workload = self._experiment.workload
-        defaults = {f"system.options.{name}": seconds for name, seconds in self._grown_defaults().items()}
-        if self._network_factor > 1 and workload.given_timeout is None:
-            defaults["workload.timeout"] = workload.timeout
-        if defaults:
-            yield f"These timeouts and intervals follow from {self._round_trip_text()}: {_settings_text(defaults)}."
+        if grown := [setting for setting in (*self._options.values(), self._client_timeout) if setting.has_grown]:
+            yield f"These timeouts and intervals follow from {self._round_trip_text()}: {_defaults_text(grown)}."
         if self.advice:
             yield self.advice
-        for option in filter(self._means_never, self._options):
-            key = f"system.options.{option.name}"
-            yield f'{key} is longer than the run, so it means "never". chaosctl does not wait for it.'
+        for option in filter(self._means_never, self._options.values()):
+            yield f'{option.key} is longer than the run, so it means "never". chaosctl does not wait for it.'
+
+    def _is_too_short(self, setting: _Setting) -> bool:
+        """Return whether the file sets a timeout that may expire although nothing has failed."""
+        if not setting.is_timeout or setting.given_s is None:
+            return False
+        # Many timeouts must cover several round trips, and only their default tells how many.
+        is_far_below_default = self._factor > 1 and setting.given_s < setting.default_s / 2
+        return setting.given_s <= self._round_trip_s or is_far_below_default
 
     def _timeout_advice(self) -> str:
         """Say which timeouts to set to which values, if one of them is too short."""
-        default_client_timeout_s = self._network_factor * CLIENT_TIMEOUT_S
-        client_timeout = _TimeoutSetting(
-            "workload.timeout", self._experiment.workload.timeout, default_client_timeout_s
-        )
-        timeouts = [*map(self._setting, self._given_timeouts), client_timeout]
-        if not any(map(self._is_too_short, timeouts)):
+        settings = (*self._options.values(), self._client_timeout)
+        if not any(map(self._is_too_short, settings)):
             return ""
-
         # Name every timeout below its default. Otherwise the user would fix one, and only then learn about the next.
-        defaults = {timeout.key: timeout.default_s for timeout in timeouts if timeout.value_s < timeout.default_s}
-        return f"Some timeouts are too short for {self._round_trip_text()}. Set {_settings_text(defaults)}."
+        shortened = [setting for setting in settings if setting.is_timeout and setting.value_s < setting.default_s]
+        return f"Some timeouts are too short for {self._round_trip_text()}. Set {_defaults_text(shortened)}."
 
     def _first_election_advice(self) -> str:
         """Say by how much to delay the faults, if one may come before the first election is over."""
-        has_elections = self._pattern is not None and self._pattern.leader_event is not None
-        if self._network_factor == 1 or not has_elections:
+        if self._factor == 1 or not self._has_elections:
             return ""
         starts = [fault.at.low for fault in self._experiment.faults if fault.at is not None and fault.at.low > 0]
-        election_s = self._network_factor * LOCAL_FIRST_ELECTION_S
+        election_s = self._factor * LOCAL_FIRST_ELECTION_S
         if not starts or min(starts) >= election_s:
             return ""
         remedy = f'Add {ceil(election_s - min(starts))} s to "duration" and to "at" of each fault.'
         return f"The first election may take {election_s:g} s on this network. {remedy}"
-
-    def _is_too_short(self, timeout: _TimeoutSetting) -> bool:
-        """Return whether a timeout may expire although nothing has failed."""
-        if timeout.value_s <= self._round_trip_s:
-            return True
-        # Many timeouts must cover several round trips, and only their default tells how many.
-        return self._network_factor > 1 and timeout.value_s < timeout.default_s / 2
-
-    def _setting(self, option: _Option) -> _TimeoutSetting:
-        return _TimeoutSetting(f"system.options.{option.name}", self._value_s(option), self._default_s(option))
 
     def _round_trip_text(self) -> str:
         sync = " with its disk sync" if self._experiment.disk.sync else ""
@@ -195,15 +174,36 @@ class Timeouts:
         return f"a round trip of {round_trip_ms:g} ms{sync}"
 
 
-def _read_options(pattern: Pattern, given_options: dict[str, Any]) -> list[_Option]:
+def _read_options(pattern: Pattern, given: dict[str, Any], factor: int) -> dict[str, _Setting]:
     """Return the pattern's options whose default is one duration, and not a list or None, sorted by name."""
     durations = duration_options(pattern.options)
-    return [
-        _Option(field.name, field.type, field.default, given_options.get(field.name))
-        for field in sorted(msgspec.structs.fields(pattern.options), key=lambda field: field.name)
+    fields = [
+        field
+        for field in msgspec.structs.fields(pattern.options)
         if field.name in durations and isinstance(field.default, int | float)
     ]
 
+    # Intervals and pauses grow at most as much as any timeout in the file. Suppose that the network asks for a factor
+    # of 5, but the file only doubles the election timeout. Heartbeats that were 5 times as rare could come after that
+    # timeout has expired. So they become only twice as rare.
+    interval_factor = factor
+    for field in fields:
+        if field.type == Timeout and field.name in given:
+            growth = int(round(given[field.name] / field.default, 6))  # In floating point, 0.3 / 0.1 is just below 3.
+            interval_factor = min(interval_factor, max(1, growth))  # A default never shrinks.
+    factor_by_type: dict[object, int] = {Timeout: factor, Interval: interval_factor, Pause: interval_factor}
 
-def _settings_text(seconds_by_key: dict[str, float]) -> str:
-    return ", ".join(f'{key} = "{duration_text(seconds)}"' for key, seconds in seconds_by_key.items())
+    options = {}
+    for field in sorted(fields, key=lambda field: field.name):
+        options[field.name] = _Setting(
+            f"system.options.{field.name}",
+            given_s=given.get(field.name),
+            local_default_s=field.default,
+            default_s=round(factor_by_type.get(field.type, 1) * field.default, 9),  # Removes floating-point noise.
+            is_timeout=field.type == Timeout,
+        )
+    return options
+
+
+def _defaults_text(settings: list[_Setting]) -> str:
+    return ", ".join(f'{setting.key} = "{duration_text(setting.default_s)}"' for setting in settings)
