@@ -17,7 +17,7 @@ from chaosctl.cli.report import print_run
 from chaosctl.cli.running import recorded_command, run_one
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text, parse_seconds
-from chaosctl.experiment.service_defaults import CAS_SHARE
+from chaosctl.experiment.services.defaults import CAS_SHARE
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import plan_of
 from chaosctl.support.errors import BadInput, ExitCode

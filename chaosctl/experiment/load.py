@@ -19,10 +19,9 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.compose.project import is_compose_file
 from chaosctl.experiment.compose.services import add_compose_services
 from chaosctl.experiment.compose.starter import read_experiment_file
-from chaosctl.experiment.credentials import hide_secrets
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
-from chaosctl.experiment.service import expand_short_form
+from chaosctl.experiment.services.short_form import expand_short_form, with_service_names
 from chaosctl.experiment.timeouts import timeout_factor
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
@@ -44,7 +43,7 @@ from chaosctl.experiment.validation.tables import (
 )
 from chaosctl.experiment.validation.thresholds import convert_thresholds
 from chaosctl.experiment.values import TomlTable, toml_text
-from chaosctl.experiment.variables import fill_plain_variables
+from chaosctl.experiment.variables import fill_plain_variables, hide_secrets
 from chaosctl.support.errors import BadInput
 
 NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
@@ -87,7 +86,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     selection = scope_class.select(data, catalogue)
     option_names = {table: struct.__struct_fields__ for table, struct in selection.option_structs.items()}
     experiment = TableBuilder(catalogue, diagnostics, option_names, scope_class.system_table).build(Experiment, data)
-    experiment = _with_converted_options(experiment, selection, diagnostics).with_code(code)
+    experiment = _with_converted_options(with_service_names(experiment), selection, diagnostics).with_code(code)
     scope = scope_class(experiment, catalogue, diagnostics, selection)
     _check_semantics(scope)
     diagnostics.raise_if_any()

@@ -25,7 +25,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import NamedTuple
 
-from chaosctl.experiment.service import DEFAULT_CHECKS
+from chaosctl.experiment.services.workloads import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share, toml_assignments
 from chaosctl.support.errors import BadInput

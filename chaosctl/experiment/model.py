@@ -14,8 +14,9 @@ gives better error messages.
 """
 
 import math
+from collections.abc import Mapping
 from graphlib import TopologicalSorter
-from typing import Annotated, Any, ClassVar, Literal, Self
+from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Self
 
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
@@ -171,7 +172,7 @@ class OperationTable(RequestTable):
 
 
 SINGLE_SERVICE_NAME = "service"
-"""`[system.service]` is short for `[system.services.service]`. Alone, this service has the nodes of `system.nodes`."""
+"""`[system.service]` is short for `[system.services.service]` (services/short_form.py)."""
 
 
 class ContainerTable(Table):
@@ -284,6 +285,26 @@ class ServiceTable(Table):
         """The service in a few words."""
         return service_text(self.start, self.endpoints, self.kind)
 
+    @property
+    def serves_http(self) -> bool:
+        return bool(self.ready or self.endpoints)
+
+    def templates(self) -> dict[str, Any]:
+        """Return what the file sets, as plain data in which to look for placeholders."""
+        return self.model_dump(exclude_defaults=True, warnings=False)
+
+
+class ServiceNames(NamedTuple):
+    """What loading derives from the names of the services."""
+
+    own_nodes: Mapping[str, list[str]] = {}
+    """The nodes that are named after their service. A service that is not listed has those of `system.nodes`."""
+    roles: tuple[str, ...] = ()
+    """The services whose names stand for their nodes, as the roles of a pattern do."""
+    paths: Mapping[str, tuple[str, ...]] = {}
+    """Where the file has the table of each service, for error messages."""
+    has_named_programs: bool = False
+
 
 MAX_NODES = 100
 """With more nodes, a run would measure the machine and not the system."""
@@ -316,6 +337,14 @@ class SystemTable(TableWithOptions):
     """If a node exits on its own: the run fails, or with `restart` chaosctl starts the node again."""
     roles: dict[str, list[str]] = {}
     """Which nodes have which role, such as `proposer = ["n1"]`."""
+    _names: ServiceNames = PrivateAttr(ServiceNames())
+
+    def with_names(self, names: ServiceNames) -> Self:
+        copy = self.model_copy()
+        copy._names = names
+        return copy
+
+    # What is tested.
 
     def text(self) -> str:
         """Describe the system for reports, with its options and number of nodes."""
@@ -336,14 +365,9 @@ class SystemTable(TableWithOptions):
         return [self.compose] if isinstance(self.compose, str) else self.compose or []
 
     @property
-    def has_named_services(self) -> bool:
-        """Whether the file names its services. Their nodes are then named after them."""
-        return self.services.keys() not in (set(), {SINGLE_SERVICE_NAME})
-
-    @property
     def has_named_programs(self) -> bool:
         """Whether the named services include the user's programs, and so are an application."""
-        return self.has_named_services and self.tested_server is None
+        return self._names.has_named_programs
 
     @property
     def tested_server(self) -> ServiceTable | None:
@@ -356,20 +380,35 @@ class SystemTable(TableWithOptions):
         """Whether a service can be asked which of its nodes leads."""
         return any(service.leader for service in self.services.values())
 
-    @property
-    def start_timeout(self) -> float:
-        """Seconds that a node may need to become ready, including the `once` programs that it waits for.
-
-        Those programs run one after the other, so their timeouts add up. The nodes then start together, so only the
-        longest timeout counts.
-        """
-        services = self.services.values()
-        once_s = sum(service.start_timeout for service in services if service.once)
-        return once_s + max((service.start_timeout for service in services), default=0)
-
     def path_of(self, service: str) -> tuple[str, ...]:
         """Return where the file has the table of a service."""
-        return ("system", "services", service) if self.has_named_services else ("system", "service")
+        return self._names.paths[service]
+
+    def client_facing_services(self) -> list[str]:
+        """Return the services that clients talk to: those with operations, the entry, or the only one in any case."""
+        services = self.services
+        return [name for name, service in services.items() if service.operations or service.entry or len(services) == 1]
+
+    def operations(self) -> dict[str, OperationTable]:
+        """Return the operations of all services."""
+        operations: dict[str, OperationTable] = {}
+        for service in self.services.values():
+            operations |= service.operations
+        return operations
+
+    # Its nodes.
+
+    def node_names(self) -> list[str]:
+        """Return the nodes of all services, or else those of `nodes`."""
+        return [node for nodes in self._names.own_nodes.values() for node in nodes] or self._given_nodes()
+
+    def replicas(self) -> dict[str, list[str]]:
+        """Return the nodes of each service. A `once` program has none, and is left out."""
+        running = [name for name, service in self.services.items() if not service.once]
+        return {name: self._names.own_nodes.get(name) or self._given_nodes() for name in running}
+
+    def nodes_by_service_role(self) -> dict[str, tuple[str, ...]]:
+        return {name: tuple(nodes) for name, nodes in self.replicas().items() if name in self._names.roles}
 
     def left_out_nodes(self) -> set[str]:
         """Return the nodes of the services with `leave_out`."""
@@ -381,24 +420,24 @@ class SystemTable(TableWithOptions):
         kinds = {name: service.kind for name, service in self.services.items() if name not in clients_use}
         return {node: kind for name, nodes in self.replicas().items() if (kind := kinds.get(name)) for node in nodes}
 
-    def client_facing_services(self) -> list[str]:
-        """Return the services that clients talk to: those with operations, the entry, or the only one in any case."""
-        services = self.services
-        return [name for name, service in services.items() if service.operations or service.entry or len(services) == 1]
+    def _given_nodes(self) -> list[str]:
+        """Return n1 to nN, or the names that `nodes` lists."""
+        if isinstance(self.nodes, int):  # Validation needs the names before it rejects a count that fills the memory.
+            return [f"n{number}" for number in range(1, min(self.nodes, MAX_NODES) + 1)]
+        return list(self.nodes)
 
-    def replicas(self) -> dict[str, list[str]]:
-        """Return the nodes of each service. A `once` program has none, and is left out."""
-        if not self.has_named_services:
-            return {name: self.node_names() for name in self.services}
-        running = {name: service for name, service in self.services.items() if not service.once}
-        return {name: replica_names(name, service.replicas or 1) for name, service in running.items()}
+    # How its services start.
 
-    def operations(self) -> dict[str, OperationTable]:
-        """Return the operations of all services."""
-        operations: dict[str, OperationTable] = {}
-        for service in self.services.values():
-            operations |= service.operations
-        return operations
+    @property
+    def start_timeout(self) -> float:
+        """Seconds that a node may need to become ready, including the `once` programs that it waits for.
+
+        Those programs run one after the other, so their timeouts add up. The nodes then start together, so only the
+        longest timeout counts.
+        """
+        services = self.services.values()
+        once_s = sum(service.start_timeout for service in services if service.once)
+        return once_s + max((service.start_timeout for service in services), default=0)
 
     def host_of_once_programs(self) -> str:
         """Return the program whose first node runs the `once` programs. They share its folder, ports and files."""
@@ -427,19 +466,6 @@ class SystemTable(TableWithOptions):
             groups.append([name for name in self.services if name in group])
             order.done(*group)
         return groups
-
-    def node_names(self) -> list[str]:
-        """Return n1..nN, or the names that the file gives."""
-        if self.has_named_services:
-            return [node for nodes in self.replicas().values() for node in nodes]
-        if isinstance(self.nodes, int):  # Validation needs the names before it rejects a count that fills the memory.
-            return [f"n{number}" for number in range(1, min(self.nodes, MAX_NODES) + 1)]
-        return list(self.nodes)
-
-
-def replica_names(service: str, count: int) -> list[str]:
-    """Return the nodes of a named service: `api-1`, `api-2` and so on, or `api` if there is only one."""
-    return [service] if count == 1 else [f"{service}-{number}" for number in range(1, count + 1)]
 
 
 # `[network]` and `[disk]`.

@@ -6,7 +6,7 @@ n1, because the pattern names the proposer as its `serving_role`. Both the valid
 
 from typing import NamedTuple
 
-from chaosctl.experiment.model import Experiment, SystemTable
+from chaosctl.experiment.model import SystemTable
 from chaosctl.node.pattern import Pattern
 
 NodesByRole = dict[str, tuple[str, ...]]
@@ -25,9 +25,7 @@ def place_pattern(system: SystemTable, pattern: Pattern) -> Placement:
     return Placement(nodes_by_role, nodes_by_role[pattern.serving_role] if pattern.serving_role else tuple(nodes))
 
 
-def place_services(experiment: Experiment) -> Placement:
-    """Return the placement in which each service is a role. The short form has no role, unless it has own requests."""
-    system = experiment.system
-    replicas = {service: tuple(nodes) for service, nodes in system.replicas().items()}
+def place_services(system: SystemTable) -> Placement:
+    replicas = system.replicas()
     serving_nodes = tuple(node for name in system.client_facing_services() for node in replicas.get(name, ()))
-    return Placement(replicas if system.has_named_services or experiment.is_application else {}, serving_nodes)
+    return Placement(system.nodes_by_service_role(), serving_nodes)

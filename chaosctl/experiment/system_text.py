@@ -9,13 +9,6 @@ from chaosctl.experiment.values import toml_text
 APPLICATION_TEXT = "your application"
 
 
-def why_it_forgets(name: str, kind: str | None, options: Mapping[str, object]) -> str | None:
-    """Return why a server loses what it has acknowledged when it crashes, or None if it should not."""
-    if kind != "redis" or options.get("sync") != "default":
-        return None
-    return f"{name} is a Redis without `appendonly yes`, so a crash loses the jobs that it has acknowledged."
-
-
 def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:
     """Describe a system with its options and its size: "paxos (backoff 20ms), 5 nodes"."""
     settings = [f"broken variant {broken}"] if broken else []

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from chaosctl.experiment.compose.services import absolute_compose_files
 from chaosctl.experiment.compose.starter import read_experiment_file
-from chaosctl.experiment.service import expand_short_form, service_tables, write_short_form
+from chaosctl.experiment.services.short_form import expand_short_form, service_tables, write_short_form
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse

@@ -23,8 +23,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.trials import trials_of
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.experiment.model import POWER_CUT
-from chaosctl.experiment.promises import PROMISES, promises_for
-from chaosctl.experiment.system_text import why_it_forgets
+from chaosctl.experiment.services.workloads import PROMISES, promises_for, why_it_forgets
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.units import NS_PER_S

@@ -12,9 +12,7 @@ import msgspec
 from chaosctl.analysis.history.event_types.runner import NotTried, StepEnded
 from chaosctl.analysis.verdict.steady_state import STEADY_WINDOW_NS
 from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable
-from chaosctl.experiment.service import transport_of
-from chaosctl.experiment.service_defaults import default_plan_for
-from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.services.default_plan import default_plan
 from chaosctl.faults.node_faults import Pause
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
@@ -95,14 +93,7 @@ class Steps(msgspec.Struct):
         """Run all faults, and record those that were not tried."""
         experiment = self.experiment
         names = fault_names(experiment.faults)
-        # The faults that this experiment would get if its file listed none.
-        default_faults = default_plan_for(
-            as_written(experiment.system),
-            transport_of(experiment),
-            experiment.workload.timeout,
-            experiment.expect.promises,
-            experiment.duration,
-        )
+        default_faults = default_plan(experiment)  # What it would get if its file listed none.
         is_default_plan = names == [fault["name"] for fault in default_faults.faults]
         if is_default_plan:
             for name, why in default_faults.left_out.items():

@@ -11,13 +11,12 @@ from collections.abc import Sequence
 from itertools import chain
 from pathlib import Path
 
-from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable
-from chaosctl.experiment.service import packet_settings, transport_of
+from chaosctl.experiment.services.connections import packet_settings, transport_of
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.positions import path_text
-from chaosctl.experiment.variables import unset_variable_text
+from chaosctl.experiment.variables import tables_with_secrets, unset_variable_text
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, require_linux

@@ -16,7 +16,9 @@ from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.service import INTERFACES
+from chaosctl.experiment.services.short_form import written_path
+from chaosctl.experiment.services.workloads import INTERFACES
+from chaosctl.experiment.toml.positions import path_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.recording.trust import untrusted_files
 from chaosctl.services.servers.system import System
@@ -32,11 +34,11 @@ def recorded_experiment(run: StoredRun) -> Experiment:
 
     A user's system description is replaced by a placeholder. Such an experiment can be checked, but not run.
     """
-    system = run.experiment.system
-    tables = {f"system.services.{name}": service for name, service in system.services.items()}
+    services = run.experiment.system.services
     overrides = []
-    for key, service in (tables | {"system.service": system.service}).items():
-        if service and is_user_file(service.kind):
+    for name, service in services.items():
+        if is_user_file(service.kind):
+            key = path_text(written_path(services, name))
             # The placeholder has no options. `[swarm]` lists other values for keys, and may name those options too.
             overrides += [f'{key}.kind="{PLACEHOLDER_KIND}"', f"{key}.options={{}}", "swarm={}"]
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.experiment.config_files import write_filled
 from chaosctl.experiment.load import load, load_file
-from chaosctl.experiment.service_defaults import default_plan_for
-from chaosctl.experiment.toml.dump import as_written, dump
+from chaosctl.experiment.services.default_plan import default_plan
+from chaosctl.experiment.services.placeholders import write_filled
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
@@ -246,8 +246,7 @@ def test_the_default_plan_of_one_named_program_fits_its_transport(loss, has_half
 
 def test_the_default_plan_says_that_it_does_not_split_a_cluster():
     def left_out(*overrides):
-        system = as_written(load_file(SHOP, catalogue(), overrides).system)
-        return list(default_plan_for(system, "streams", 1, (), None).left_out)
+        return list(default_plan(load_file(SHOP, catalogue(), overrides)).left_out)
 
     assert left_out("system.services.api.replicas=3") == []
     peers = 'system.services.api.environment.PEERS="{peers:8080}"'

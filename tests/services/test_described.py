@@ -17,7 +17,7 @@ from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load
-from chaosctl.experiment.service import transport_of
+from chaosctl.experiment.services.connections import transport_of
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden

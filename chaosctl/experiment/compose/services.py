@@ -18,7 +18,8 @@ from pathlib import Path
 
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Mount, is_compose_file, read_project
 from chaosctl.experiment.compose.servers import has_append_only_file, kind_of
-from chaosctl.experiment.service import service_tables
+from chaosctl.experiment.model import SINGLE_SERVICE_NAME
+from chaosctl.experiment.services.short_form import service_tables
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.validation.services import is_reserved_name
@@ -124,7 +125,7 @@ def name_services(project: ComposeProject) -> dict[str, ComposeService]:
 def _name_in_experiment(name: str) -> str:
     """Return a name that can be a key of TOML and the target of a fault: "mail.v2" is "mail_v2", "all" is "all_"."""
     name = re.sub(r"^(?=[^A-Za-z])", "s", name.replace(".", "_"))
-    return f"{name}_" if is_reserved_name(name) or name == "service" else name
+    return f"{name}_" if is_reserved_name(name) or name == SINGLE_SERVICE_NAME else name
 
 
 def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterator[str]:

@@ -5,7 +5,7 @@ those within a fault, are written inline.
 """
 
 from chaosctl.experiment.model import Experiment, Table, TableWithOptions
-from chaosctl.experiment.service import write_short_form
+from chaosctl.experiment.services.short_form import write_short_form
 from chaosctl.experiment.values import TomlTable, toml_assignments, toml_key
 
 MAX_HEADER_DEPTH = 2

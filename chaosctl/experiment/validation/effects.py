@@ -13,9 +13,9 @@ tell an effect that is late from one that is lost.
     refunded = ["payment", "refund"]
 """
 
-from chaosctl.experiment.application import services_for
-from chaosctl.experiment.model import APPLICATION_WORKLOAD, QUERY_SOURCES, QueryTable
-from chaosctl.experiment.placeholders import placeholders
+from chaosctl.experiment.catalogue import LoadSystem
+from chaosctl.experiment.model import QUERY_SOURCES, QueryTable, ServiceTable, SystemTable
+from chaosctl.experiment.services.placeholders import placeholders
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.requests import check_placeholders
@@ -58,6 +58,18 @@ def check_application(scope: Scope) -> None:
         _reject_keys_without_effects(scope)
 
 
+def services_for(query: QueryTable, system: SystemTable, load_system: LoadSystem) -> list[str]:
+    """Return the services that can answer a query of `[expect]`. The query must have exactly one source, as `sql`."""
+    (source,) = query.sources()
+    return [name for name in system.replicas() if source in _sources_of(system.services[name], load_system)]
+
+
+def _sources_of(service: ServiceTable, load_system: LoadSystem) -> tuple[str, ...]:
+    if service.kind:
+        return tuple(load_system(service.kind).queries)
+    return ("command", "get") if service.serves_http else ("command",)
+
+
 def _check_scenario(scope: Scope) -> None:
     """Check that one program gets the requests of the scenario, and that the keys for a scenario have one."""
     workload = scope.experiment.workload
@@ -65,7 +77,9 @@ def _check_scenario(scope: Scope) -> None:
     entries = [name for name, service in services.items() if service.entry]
     if not workload.scenario:
         paths: list[KeyPath] = [("system", "services", name, "entry") for name in entries]
-        for path in [*paths, ("workload", "folder")] if workload.folder else paths:
+        if workload.folder:
+            paths.append(("workload", "folder"))
+        for path in paths:
             scope.diagnostics.add(path, "needs workload.scenario.", at_key=True)
         return
 
@@ -74,7 +88,7 @@ def _check_scenario(scope: Scope) -> None:
         if placeholder["name"] not in SCENARIO_PLACEHOLDERS:
             problem = unknown_name_text("placeholder", placeholder["name"], SCENARIO_PLACEHOLDERS)
             scope.diagnostics.add(path, f"{problem} Write {{{placeholder[0]}}} to pass the text on.")
-    serving = [name for name, service in services.items() if (service.ready or service.endpoints) and not service.stub]
+    serving = [name for name, service in services.items() if service.serves_http and not service.stub]
     if not serving:
         scope.diagnostics.add(path, 'needs a program with `ready`, such as "http://{listen:8080}/".', at_key=True)
     elif len(entries) != 1 or entries[0] not in serving:
@@ -89,7 +103,7 @@ def _reject_keys_without_effects(scope: Scope) -> None:
 
     given_keys = [key for key in APPLICATION_KEYS if getattr(experiment.expect, key)]
     paths: list[KeyPath] = [("expect", key) for key in given_keys]
-    if experiment.workload.kind == APPLICATION_WORKLOAD:
+    if experiment.has_own_requests:
         paths.append(("workload", "kind"))
     for name, service in system.services.items():
         retried_operations = [operation for operation, request in service.operations.items() if request.retries]

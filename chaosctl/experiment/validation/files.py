@@ -1,18 +1,21 @@
-"""Reads the templates in the `files` of a service, and reports their errors with their own lines."""
+"""Reads the templates in the `files` of a service, and reports their errors with their own lines.
+
+Loading replaces the path of each template by a `FileTable` that lists its placeholders and variables. So these count
+like those in `start`: they declare ports and links. The text may hold secrets, and stays out of the experiment.
+"""
 
 from contextlib import suppress
 from pathlib import Path, PurePath
 
-from chaosctl.experiment.config_files import read_template, words_to_fill
-from chaosctl.experiment.credentials import register_secrets_in
 from chaosctl.experiment.model import ServiceTable
-from chaosctl.experiment.placeholders import placeholders
-from chaosctl.experiment.service import service_tables
+from chaosctl.experiment.services.placeholders import placeholders, read_template, words_to_fill
+from chaosctl.experiment.services.short_form import service_tables
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.requests import placeholder_error
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import TomlTable
+from chaosctl.experiment.variables import register_secrets_in
 from chaosctl.support.errors import Diagnostic
 from chaosctl.support.masking import expand
 

@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 
 from chaosctl.experiment.model import HTTP_METHODS, RequestTable
-from chaosctl.experiment.placeholders import ADDRESS_WORDS, BASE64, PORT_ONLY, PROPERTY_WORDS, placeholders
+from chaosctl.experiment.services.placeholders import ADDRESS_WORDS, BASE64, PORT_ONLY, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.suggestions import nearest_name, suggestion, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import reject_dates
@@ -90,7 +90,7 @@ def placeholder_error(placeholder: re.Match[str], extra_names: Sequence[str], pa
 
 
 def _is_argument_of_start(path: KeyPath) -> bool:
-    """Return whether a path ends like ("system", "service", "start", 2)."""
+    """Return whether a path ends like ("system", "services", "api", "start", 2)."""
     return path[-2] == "start"
 
 

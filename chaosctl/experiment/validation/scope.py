@@ -18,7 +18,7 @@ import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable, SystemTable, is_client, means_clients
-from chaosctl.experiment.service import DEFAULT_CHECKS
+from chaosctl.experiment.services.workloads import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath

@@ -19,14 +19,13 @@ that already run, only a fault of the kind "command" can reach them.
 import re
 from collections.abc import Iterable
 
-from chaosctl.experiment.application import ports_of
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.model import APPLICATION_WORKLOAD, Experiment, FaultTable, Match, ServiceTable, is_client
-from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.placement import place_services
-from chaosctl.experiment.promises import PROMISES, promises_for
-from chaosctl.experiment.service import INTERFACES, affects_clients, packet_settings, transport_of
-from chaosctl.experiment.service_defaults import add_service_defaults
+from chaosctl.experiment.services.connections import affects_clients, packet_settings, ports_of, transport_of
+from chaosctl.experiment.services.defaults import add_service_defaults
+from chaosctl.experiment.services.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
+from chaosctl.experiment.services.workloads import INTERFACES, PROMISES, STANDARD_OPERATIONS, promises_for
 from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -85,7 +84,7 @@ class ServicesScope(Scope):
     ) -> None:
         super().__init__(experiment, catalogue, diagnostics, selection)
         system = experiment.system
-        self.roles = tuple(place_services(experiment).nodes_by_role)
+        self.roles = tuple(system.nodes_by_service_role())
         self.has_labels = experiment.is_application
         if operations := system.operations():  # Without labels, chaosctl sees only these requests and their answers.
             self.operations = tuple(operations)
@@ -139,14 +138,14 @@ class ServicesScope(Scope):
     def service_placeholders(self) -> tuple[str, ...]:
         system = self.experiment.system
         addresses = []
-        for name in system.replicas() if system.has_named_services and not system.compose else ():
+        for name in system.replicas() if system.has_named_programs and not system.compose else ():
             service = system.services[name]
             if not service.kind or self.catalogue.find_system(service.kind):
                 addresses += [f"{name}:{port}" for port in ports_of(service, system, self.catalogue.load_system)]
         return tuple(addresses)
 
     def _serving_nodes(self) -> tuple[str, ...]:
-        return place_services(self.experiment).serving_nodes
+        return place_services(self.experiment.system).serving_nodes
 
 
 # Any service.
@@ -185,7 +184,7 @@ def _check_fits_other_services(scope: Scope, service: ServiceTable, path: KeyPat
     experiment = scope.experiment
     if len(experiment.system.services) == 1:
         _reject_keys(scope, service, ("once", "stub", "leave_out"), path, "needs other services, in [system.services].")
-        if service.replicas and scope.nodes and service.replicas != len(scope.nodes):
+        if service.replicas and scope.nodes and service.replicas != len(scope.nodes) and not service.once:
             scope.diagnostics.add((*path, "replicas"), "differs from `system.nodes`. Remove one of them.")
         return
 
@@ -222,10 +221,6 @@ def _check_container(scope: Scope, service: ServiceTable, path: KeyPath) -> None
         scope.diagnostics.add(("system", "compose"), "has only a server. chaosctl needs a program that uses it.")
 
 
-def _node_count_path(scope: Scope, service_path: KeyPath) -> KeyPath:
-    return (*service_path, "replicas") if scope.experiment.system.has_named_services else ("system", "nodes")
-
-
 def _reject_keys(scope: Scope, service: ServiceTable, keys: Iterable[str], path: KeyPath, problem: str) -> None:
     """Report `problem` at each of these keys that differs from its default."""
     for key in keys:
@@ -253,7 +248,7 @@ def _check_server(scope: Scope, name: str, kind: str) -> None:
 
     is_one_node = len(system.replicas().get(name, [name])) == 1
     if not server_class.is_cluster and not is_one_node:
-        diagnostics.add(_node_count_path(scope, path), f"must be 1: nodes of {kind} would not know each other.")
+        diagnostics.add((*path, "replicas"), f"must be 1: nodes of {kind} would not know each other.")
     # If the class names a network, its cluster works with no other.
     network = server_class.defaults.get("network", service.network)
     if service.network != network and (system.tested_server or not is_one_node):
@@ -356,7 +351,7 @@ def _check_endpoints(scope: Scope, service: ServiceTable, endpoints: list[str], 
             problem = 'must be an address without a path, such as "http://10.0.0.1:8080".'
             scope.diagnostics.add((*path, "endpoints", number), problem)
     if scope.nodes is not None and len(scope.nodes) != len(endpoints):
-        scope.diagnostics.add(_node_count_path(scope, path), f"must be {len(endpoints)}, one for each endpoint.")
+        scope.diagnostics.add((*path, "replicas"), f"must be {len(endpoints)}, one for each endpoint.")
 
 
 # The operations of a program, and the workload that sends them.
@@ -382,11 +377,10 @@ def _check_workload(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
 def _report_unknown_operations(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Report operations that nothing could judge: they have no effects, and fit no workload."""
     advice = 'Or say in [expect.effects] what they must cause, such as order = { sql = "SELECT key FROM orders" }.'
-    standard_names = sorted({name for interface in INTERFACES.values() for name in interface.operations})
-    unknown_names = [name for name in service.operations if name not in standard_names]
-    misspelt_names = [name for name in unknown_names if nearest_name(name, standard_names)]
+    unknown_names = [name for name in service.operations if name not in STANDARD_OPERATIONS]
+    misspelt_names = [name for name in unknown_names if nearest_name(name, STANDARD_OPERATIONS)]
     for name in misspelt_names:
-        problem = unknown_name_text("operation", name, standard_names)
+        problem = unknown_name_text("operation", name, STANDARD_OPERATIONS)
         scope.diagnostics.add((*path, name), f"{problem} {advice}", at_key=True)
     if misspelt_names:
         return

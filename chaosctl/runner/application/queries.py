@@ -15,9 +15,9 @@ from pathlib import Path
 import msgspec
 
 from chaosctl.analysis.history.effects import Reading
-from chaosctl.experiment.application import services_for
 from chaosctl.experiment.model import Experiment, QueryTable
 from chaosctl.experiment.placement import NodesByRole
+from chaosctl.experiment.validation.effects import services_for
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.services.servers.queries import MAX_QUERY_S, Query, QueryRequest, QueryResult, query_of

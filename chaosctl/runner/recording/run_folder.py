@@ -25,7 +25,7 @@ from chaosctl.analysis.history.files import folder as layout
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.recorder import Recorder
-from chaosctl.experiment.service import transport_of
+from chaosctl.experiment.services.connections import transport_of
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.trust import trust

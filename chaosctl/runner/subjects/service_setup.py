@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from chaosctl.experiment.model import POWER_CUT, Experiment
-from chaosctl.experiment.service import transport_of
+from chaosctl.experiment.services.connections import transport_of
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.subjects.deployment import Deploy
 from chaosctl.runner.subjects.own_requests_deployment import OwnRequestsDeployment

@@ -30,7 +30,7 @@ class ServicesSubject(Subject):
 
     def __init__(self, experiment: Experiment) -> None:
         super().__init__(experiment)
-        self.placement, self.serving_nodes = place_services(experiment)
+        self.placement, self.serving_nodes = place_services(experiment.system)
 
     @cached_property
     def system_class(self) -> type[System]:

@@ -19,9 +19,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import NamedTuple, TypeVar
 
-from chaosctl.experiment.application import BURST_RESETS, OUTAGE_S
 from chaosctl.experiment.model import FaultTable, Race
-from chaosctl.experiment.system_text import why_it_forgets
+from chaosctl.experiment.services.default_plan import BURST_RESETS, OUTAGE_S
+from chaosctl.experiment.services.workloads import why_it_forgets
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults import FAULTS
 from chaosctl.runner.plan import Plan

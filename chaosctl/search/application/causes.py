@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.files.findings import CheckResult, Verdict
 from chaosctl.analysis.history.trials import Symptom, SymptomKind
 from chaosctl.experiment.model import ServiceTable
-from chaosctl.experiment.system_text import why_it_forgets
+from chaosctl.experiment.services.workloads import why_it_forgets
 from chaosctl.search.application.candidates import Candidate
 
 

@@ -23,7 +23,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.experiment.placeholders import as_literal
+from chaosctl.experiment.services.placeholders import as_literal
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.containers.container import AttachedContainer

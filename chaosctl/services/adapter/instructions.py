@@ -11,8 +11,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from chaosctl.experiment.application import ports_of
 from chaosctl.experiment.model import Experiment, RequestTable, ServiceTable, SystemTable
+from chaosctl.experiment.services.connections import ports_of
 from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, ServerRecipe
 from chaosctl.services.adapter.program import Command, OncePrograms
 from chaosctl.services.linux.packets import PacketNetwork

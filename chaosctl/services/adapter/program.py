@@ -20,8 +20,7 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.experiment.config_files import write_filled
-from chaosctl.experiment.placeholders import PlaceholderValues, fill, fill_text
+from chaosctl.experiment.services.placeholders import PlaceholderValues, fill, fill_text, write_filled
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.exchange import APPLICATION_OPERATION, RequestTemplate
 from chaosctl.services.adapter.http.json_paths import parse_body, suggest_path, value_at

@@ -36,7 +36,9 @@ from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetr
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
+from chaosctl.experiment.services.short_form import expand_short_form, has_named_programs
 from chaosctl.experiment.system_text import APPLICATION_TEXT, service_text
+from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.node.messages import RUNNER
 from chaosctl.support import progress
 from chaosctl.support.error_messages import cannot_read
@@ -49,7 +51,7 @@ T = TypeVar("T")
 
 
 class StoredService(msgspec.Struct):
-    """The `[system.service]` table of a stored experiment."""
+    """One table in `[system.services]` of a stored experiment."""
 
     start: list[str] = []
     endpoints: list[str] = []
@@ -63,15 +65,14 @@ class StoredSystem(msgspec.Struct):
     broken: str = ""
     """The name of the deliberate bug, if the system is a broken variant of a built-in protocol."""
     command: list[str] = []
-    service: StoredService | None = None
     services: dict[str, StoredService] = {}
     options: dict[str, Any] = {}
 
     @property
     def single_service(self) -> StoredService | None:
-        """The service that is tested alone: that of the short form, or a named server without others."""
-        servers = [service for service in self.services.values() if service.kind]
-        return servers[0] if len(servers) == len(self.services) == 1 else self.service
+        """The service that is tested alone, and not as a part of an application."""
+        kinds = {name: service.kind for name, service in self.services.items()}
+        return None if has_named_programs(kinds) else next(iter(self.services.values()), None)
 
     @property
     def subject_text(self) -> str:
@@ -197,7 +198,9 @@ def _interruption_notes(folder: Path, *, has_finished: bool) -> list[str]:
 
 def _read_experiment(path: Path) -> StoredExperiment:
     try:
-        return msgspec.convert(tomli.loads(path.read_text(encoding="utf-8")), StoredExperiment)
+        data = tomli.loads(path.read_text(encoding="utf-8"))
+        expand_short_form(data, Diagnostics(str(path)))
+        return msgspec.convert(data, StoredExperiment)
     except FileNotFoundError:
         return StoredExperiment()
     except OSError as error:

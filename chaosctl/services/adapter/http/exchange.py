@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill, fill_text, stands_alone
+from chaosctl.experiment.services.placeholders import PlaceholderValues, as_text, fill, fill_text, stands_alone
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path, value_at
 from chaosctl.services.servers.system import READ_ONLY_OPERATIONS, VALUE_FIELDS, Indeterminate, Refused

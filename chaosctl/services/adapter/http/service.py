@@ -15,7 +15,7 @@ from uuid import UUID
 
 import msgspec
 
-from chaosctl.experiment.placeholders import PlaceholderValues, fill_text, placeholders
+from chaosctl.experiment.services.placeholders import PlaceholderValues, fill_text, placeholders
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.exchange import Exchange, Expectation, RequestMismatch, RequestTemplate
 from chaosctl.services.adapter.http.json_paths import parse_body, value_at

@@ -14,7 +14,7 @@ from contextlib import closing
 from http import HTTPStatus
 from urllib.parse import urljoin, urlsplit
 
-from chaosctl.experiment.placeholders import PlaceholderValues, fill_text, placeholders
+from chaosctl.experiment.services.placeholders import PlaceholderValues, fill_text, placeholders
 from chaosctl.services.adapter.http.client import HttpClient
 from chaosctl.services.adapter.http.exchange import REDIRECT_STATUSES, Exchange, RequestTemplate
 from chaosctl.services.adapter.http.json_paths import parse_body

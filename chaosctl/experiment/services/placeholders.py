@@ -5,14 +5,23 @@ validation looks for unknown ones. The adapter fills them in:
 
     fill({"path": "/kv/{key}", "body": "{value}"}, {"key": 7, "value": 3}) == {"path": "/kv/7", "body": 3}
 
-`{{word}}` stands for the text `{word}`. Every adapter process imports this module, so it must stay quick to import.
+`{{word}}` stands for the text `{word}`.
+
+A configuration file, as in `files = { "app.ini" = "app.ini.in" }`, is a template too. But it has braces of its own, as
+in the log format "{asctime} {message}". So there, only a word with a port, such as `{db:5432}`, and the words of a
+node, such as `{data}`, are placeholders.
+
+Every adapter process imports this module, so it must stay quick to import.
 """
 
 import json
 import re
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 from typing import Any
+
+from chaosctl.support.masking import REFERENCE, expand
 
 PlaceholderValues = Mapping[str, object]
 """The value of each placeholder by its name, such as "key" or "listen:8080"."""
@@ -101,3 +110,40 @@ def as_text(value: object) -> str:
     if type(value) is int:  # A shortcut for the most common case: json.dumps is much slower.
         return str(value)
     return value if isinstance(value, str) else json.dumps(value)
+
+
+# Configuration files.
+
+_BRACES = re.compile(r"\$?\$\{\w+\}|\{\{[\w:|]+\}\}|\{[\w:|]+\}")
+"""What may be ours in a configuration file: `${NAME}`, `{word}`, and their escaped forms `$${NAME}` and `{{word}}`."""
+
+
+def read_template(path: str) -> str:
+    """Return the text of a template, with its line ends and any bytes that are not UTF-8. Raises OSError."""
+    return Path(path).read_bytes().decode(errors="surrogateescape")
+
+
+def words_to_fill(text: str) -> Iterator[re.Match[str]]:
+    """Yield the placeholders and variables of a template, and those that are escaped."""
+    return (match for match in _BRACES.finditer(text) if _is_ours(match[0]))
+
+
+def write_filled(template: str, target: Path, values: PlaceholderValues) -> None:
+    """Write a template with its values. A file of an earlier start stays, because the program may have added to it."""
+    if target.exists():
+        return
+
+    def fill(braces: re.Match[str]) -> str:
+        return str(expand(fill_text(braces[0], values))) if _is_ours(braces[0]) else braces[0]
+
+    text = _BRACES.sub(fill, read_template(template))
+    target.parent.mkdir(parents=True, exist_ok=True)
+    target.touch(mode=0o600)
+    target.write_bytes(text.encode(errors="surrogateescape"))
+
+
+def _is_ours(braces: str) -> bool:
+    if reference := REFERENCE.fullmatch(braces):
+        return reference["name"].isupper()  # `${host}` is a variable of the program itself.
+    unescaped = braces[1:-1] if braces.startswith("{{") else braces
+    return any(match["port"] or match["word"] in (*ADDRESS_WORDS, *PROPERTY_WORDS) for match in placeholders(unescaped))
