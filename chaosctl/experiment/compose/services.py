@@ -22,7 +22,7 @@ from chaosctl.experiment.model import SINGLE_SERVICE_NAME
 from chaosctl.experiment.services.short_form import service_tables
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
-from chaosctl.experiment.validation.services import is_reserved_name
+from chaosctl.experiment.validation.service_keys import is_reserved_name
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import expand

@@ -27,7 +27,7 @@ class PatternScope(Scope):
     ) -> None:
         super().__init__(experiment, catalogue, diagnostics, selection)
         self.roles = tuple(self.pattern.roles)
-        self._owner_of_names = self.pattern.name
+        self.owner_of_names = self.pattern.name
         self.messages = message_types(tuple(self.pattern.roles.values()))
 
     # The steps of loading.
@@ -68,7 +68,7 @@ class PatternScope(Scope):
             self.diagnostics.add(("workload", "kind"), problem)
 
     def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
-        self._reject_service_faults(fault, path)
+        self.reject_service_faults(fault, path)
         if fault.kind == "command":
             self.diagnostics.add(
                 (*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults."
@@ -186,7 +186,7 @@ class PatternScope(Scope):
         return (*databases, MESSAGE_BROKER) if self.pattern.broker(system.options) else databases
 
     def check_event(self, word: str, path: KeyPath) -> None:
-        self._check_declared(word, path, "event", event_names(self.pattern.all_role_classes()))
+        self.check_declared(word, path, "event", event_names(self.pattern.all_role_classes()))
 
     def check_point(self, role: str | None, call: str, path: KeyPath) -> None:
         if role is None:
@@ -207,9 +207,9 @@ class PatternScope(Scope):
             points = [f"{role}.{name}" for name in valid_calls]
             self.diagnostics.add(path, unknown_name_text("point", f"{role}.{call}", points))
 
-    def _serving_nodes(self) -> tuple[str, ...]:
+    def serving_nodes(self) -> tuple[str, ...]:
         return place_pattern(self.experiment.system, self.pattern).serving_nodes
 
-    def _check_leader(self, word: str, path: KeyPath) -> None:
+    def check_leader(self, word: str, path: KeyPath) -> None:
         if self.pattern.leader_event is None:
             self.diagnostics.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')

@@ -83,9 +83,9 @@ class Scope:
     """Whether any text may describe a message, such as "INSERT payments"."""
     can_ask_service_for_leader = False
     """Whether chaosctl polls the nodes for their leader. The nodes of a pattern report it instead."""
-    _owner_of_names = "this system"
+    owner_of_names = "this system"
     """How an error about an undeclared message or event begins."""
-    _leader_advice = ""
+    leader_advice = ""
     """How the user could tell chaosctl which node leads, as a sentence after a space."""
 
     def __init__(
@@ -124,20 +124,20 @@ class Scope:
 
     def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
         """Report a fault that cannot be applied to this kind of subject."""
-        self._reject_pattern_values(fault, path)
-        self._reject_service_faults(fault, path)
+        self.reject_pattern_values(fault, path)
+        self.reject_service_faults(fault, path)
         if getattr(fault, "disk", None) == POWER_CUT:
             self.diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
 
     def check_finished(self) -> None:
         """Check what needs an otherwise valid experiment."""
 
-    def _reject_pattern_values(self, fault: FaultTable, path: KeyPath) -> None:
+    def reject_pattern_values(self, fault: FaultTable, path: KeyPath) -> None:
         if key := fault.pattern_only_key():
             problem = f'"{getattr(fault, key)}" works only with built-in patterns, not with your own nodes.'
             self.diagnostics.add((*path, key), problem)
 
-    def _reject_service_faults(self, fault: FaultTable, path: KeyPath) -> None:
+    def reject_service_faults(self, fault: FaultTable, path: KeyPath) -> None:
         if getattr(fault, "signal", None) == "TERM":
             self.diagnostics.add((*path, "signal"), '"TERM" needs a service.')
         if fault.needs_connections:
@@ -176,7 +176,7 @@ class Scope:
         if word in GENERIC_TARGETS or (may_be_rest and word == "rest"):
             return
         if word in LEADER_TARGETS:
-            self._check_leader(word, path)
+            self.check_leader(word, path)
         elif word == "rest":
             self.diagnostics.add(path, '"rest" is only valid in `groups`.')
         elif means_clients(word):
@@ -199,7 +199,7 @@ class Scope:
         if word in (*MAELSTROM_SERVICES, "clients") or (may_be_leader_or_all and word == "all"):
             return
         if may_be_leader_or_all and word in LEADER_TARGETS:
-            self._check_leader(word, path)
+            self.check_leader(word, path)
         elif is_client(word):
             self._check_client(word, path)
         else:
@@ -214,7 +214,7 @@ class Scope:
     def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
         """Accept one of `messages`. With `may_be_label`, accept any text if messages have labels."""
         if not (may_be_label and self.has_labels):
-            self._check_declared(word, path, "message", self.messages)
+            self.check_declared(word, path, "message", self.messages)
 
     def check_event(self, word: str, path: KeyPath) -> None:
         """Accept an event that nodes report. If chaosctl can ask a service for its leader, it sees the changes."""
@@ -234,21 +234,21 @@ class Scope:
         if self.operations is not None and word not in self.operations:
             self.diagnostics.add(path, unknown_name_text("operation", word, self.operations))
 
-    def _check_declared(self, word: str, path: KeyPath, noun: str, names: Sequence[str]) -> None:
+    def check_declared(self, word: str, path: KeyPath, noun: str, names: Sequence[str]) -> None:
         """Accept one of `names`, or any word if the system declares none."""
         if not names or word in names:
             return
         closest = nearest_name(word, names)
         hint = f'Did you mean "{closest}"?' if closest else f"Valid: {', '.join(names)}."
-        self.diagnostics.add(path, f'{self._owner_of_names} has no {noun} "{word}". {hint}')
+        self.diagnostics.add(path, f'{self.owner_of_names} has no {noun} "{word}". {hint}')
 
-    def _check_leader(self, word: str, path: KeyPath) -> None:
+    def check_leader(self, word: str, path: KeyPath) -> None:
         """Report a reference to the leader if chaosctl cannot tell which node leads."""
         if not self.can_ask_service_for_leader:
             problem = f'chaosctl does not know the "{word}" of your own nodes. Name a node, or "random".'
-            self.diagnostics.add(path, problem + self._leader_advice)
+            self.diagnostics.add(path, problem + self.leader_advice)
 
-    def _serving_nodes(self) -> Sequence[str]:
+    def serving_nodes(self) -> Sequence[str]:
         """Return the nodes that clients talk to. Call it only if `[system]` has no error."""
         return self.experiment.system.node_names()
 
@@ -256,7 +256,7 @@ class Scope:
         if self.nodes is None or self.diagnostics.has_error_at("system"):
             return
         # The default number of clients depends on the number of nodes that clients talk to.
-        node_count = len(self._serving_nodes())
+        node_count = len(self.serving_nodes())
         client_count = max(self.experiment.workload.client_count(node_count or 1), node_count)
         number = int(word.removeprefix("c"))
         if not 1 <= number <= client_count and not self.diagnostics.has_error_at("workload", "clients"):
@@ -315,7 +315,7 @@ class UnknownScope(Scope):
     def check_point(self, role: str | None, call: str, path: KeyPath) -> None:
         pass
 
-    def _check_leader(self, word: str, path: KeyPath) -> None:
+    def check_leader(self, word: str, path: KeyPath) -> None:
         pass
 
 
