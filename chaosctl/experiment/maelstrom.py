@@ -68,29 +68,6 @@ BURSTS_PER_SECOND = 10.0
 """Operations start in bursts, because only concurrent operations can conflict."""
 
 
-NEMESES = ("pause", "kill", "partition")
-"""In the order in which their faults happen."""
-
-SLOTS_PER_FAULT = 2
-"""A gap and a window."""
-
-MAX_DEFAULT_SLOT_S = 10.0
-"""The longest slot without `--nemesis-interval`. A longer time limit gets more rounds instead."""
-
-ROUNDING_TOLERANCE = 1.0001
-"""Lets windows that fill the time limit exactly fit in spite of floating-point error."""
-
-MIN_NODES_FOR_GROUPS = 3
-"""With fewer nodes, a minority is empty, and there is no ring."""
-
-OVERRUN_FACTORS = (1.05, 1.3)
-"""The range of a fault's random length, relative to its window.
-
-Both factors are above 1, so a fault reaches a little into the next gap. The last fault is thus still active when the
-workload ends.
-"""
-
-
 @dataclass(frozen=True)
 class MaelstromOptions:
     """The options of `chaosctl test`. Names are not yet validated, and None asks for the default."""
@@ -158,6 +135,9 @@ def parse_seconds(option: str, text: str, default_unit: str = "s") -> float:
         return parse_duration(text if has_unit else text.strip() + default_unit)
     except ValueError as error:
         raise BadInput(f"{option}: {error}") from error
+
+
+# The tables of the file.
 
 
 def _section(header: str, table: TomlTable) -> list[str]:
@@ -269,6 +249,31 @@ def _parse_availability(text: str) -> float:
         if 0 <= share <= 1:
             return share
     raise BadInput(f'--availability: must be "total" or a share such as 0.95 or 95%, not {text}')
+
+
+# The faults of the nemeses, and their windows.
+
+NEMESES = ("pause", "kill", "partition")
+"""In the order in which their faults happen."""
+
+SLOTS_PER_FAULT = 2
+"""A gap and a window."""
+
+MAX_DEFAULT_SLOT_S = 10.0
+"""The longest slot without `--nemesis-interval`. A longer time limit gets more rounds instead."""
+
+ROUNDING_TOLERANCE = 1.0001
+"""Lets windows that fill the time limit exactly fit in spite of floating-point error."""
+
+MIN_NODES_FOR_GROUPS = 3
+"""With fewer nodes, a minority is empty, and there is no ring."""
+
+OVERRUN_FACTORS = (1.05, 1.3)
+"""The range of a fault's random length, relative to its window.
+
+Both factors are above 1, so a fault reaches a little into the next gap. The last fault is thus still active when the
+workload ends.
+"""
 
 
 class _Window(NamedTuple):

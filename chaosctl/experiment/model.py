@@ -442,6 +442,7 @@ class SystemTable(TableWithOptions):
     def host_of_once_programs(self) -> str:
         """Return the program whose first node runs the `once` programs. They share its folder, ports and files."""
         programs = {name: table for name, table in self.services.items() if not table.kind and not table.once}
+        # The first one with `files`, or else the first one. Stubs come last.
         return min(programs, key=lambda name: (programs[name].stub, not programs[name].files))
 
     def start_order(self) -> list[list[str]]:

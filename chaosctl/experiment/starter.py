@@ -84,6 +84,43 @@ def starter(name: str, file: str, pattern: Pattern, workload_options: type[msgsp
     )
 
 
+def _commented_variants(pattern: Pattern) -> str:
+    """Return a commented line that selects a broken variant, or "" if the pattern has none."""
+    variants = [toml_text(variant) for variant in pattern.broken]
+    if not variants:
+        return ""
+    return f"# broken = {variants[0]}    # one of {', '.join(variants)}\n"
+
+
+def _commented_options(struct: type[msgspec.Struct]) -> str:
+    """Return one commented line per option: its default and description, or its type if it has no default."""
+    annotations = get_type_hints(struct, include_extras=True)
+    descriptions = option_docstrings(struct)
+    lines = []
+    for field in msgspec.structs.fields(struct):
+        default = field.default_factory() if field.default_factory is not msgspec.NODEFAULT else field.default
+        annotation = annotations[field.name]
+        if default is msgspec.NODEFAULT or default is None:
+            lines.append(f"# {field.name} =             # {describe_type(annotation)}\n")
+        else:
+            assignment = f"# {field.name} = {toml_text(_with_units(annotation, default))}"
+            first_sentence = descriptions[field.name].partition(". ")[0].rstrip(".")
+            lines.append(f"{assignment:<{COMMENT_COLUMN}} # {first_sentence}\n")
+    return "".join(lines)
+
+
+def _with_units(annotation: object, value: Any) -> object:
+    """Return a default as a file writes it: the duration 0.05 becomes "50ms"."""
+    if is_duration(annotation):
+        return duration_text(value)
+    if isinstance(value, list | tuple):
+        return [_with_units(list_item_type(annotation), item) for item in value]
+    return value
+
+
+# The examples.
+
+
 @dataclass(frozen=True)
 class Example:
     """Files of one folder, and the advice on how to find and fix their bug."""
@@ -135,40 +172,6 @@ EXAMPLES = {
         "  Test the fix:  chaosctl sweep --seeds 20 chain.toml",
     ),
 }
-
-
-def _commented_variants(pattern: Pattern) -> str:
-    """Return a commented line that selects a broken variant, or "" if the pattern has none."""
-    variants = [toml_text(variant) for variant in pattern.broken]
-    if not variants:
-        return ""
-    return f"# broken = {variants[0]}    # one of {', '.join(variants)}\n"
-
-
-def _commented_options(struct: type[msgspec.Struct]) -> str:
-    """Return one commented line per option: its default and description, or its type if it has no default."""
-    annotations = get_type_hints(struct, include_extras=True)
-    descriptions = option_docstrings(struct)
-    lines = []
-    for field in msgspec.structs.fields(struct):
-        default = field.default_factory() if field.default_factory is not msgspec.NODEFAULT else field.default
-        annotation = annotations[field.name]
-        if default is msgspec.NODEFAULT or default is None:
-            lines.append(f"# {field.name} =             # {describe_type(annotation)}\n")
-        else:
-            assignment = f"# {field.name} = {toml_text(_with_units(annotation, default))}"
-            first_sentence = descriptions[field.name].partition(". ")[0].rstrip(".")
-            lines.append(f"{assignment:<{COMMENT_COLUMN}} # {first_sentence}\n")
-    return "".join(lines)
-
-
-def _with_units(annotation: object, value: Any) -> object:
-    """Return a default as a file writes it: the duration 0.05 becomes "50ms"."""
-    if is_duration(annotation):
-        return duration_text(value)
-    if isinstance(value, list | tuple):
-        return [_with_units(list_item_type(annotation), item) for item in value]
-    return value
 
 
 def _is_environment_active() -> bool:

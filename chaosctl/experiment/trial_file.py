@@ -86,28 +86,14 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
     application = _read(file)
     apply_overrides(application, data.get("set", []))
 
-    # Programs start relative to the application's file, which may be in another folder than this one.
-    # "{data}" is no path: it stands for a folder that chaosctl makes for each node.
     expand_short_form(application, Diagnostics(str(file)))
     fill_plain_variables(application, Diagnostics(str(file)))
-    for service in service_tables(application["system"]).values():
-        if "start" in service and service.get("folder") != "{data}":
-            service["folder"] = str((file.parent / service.get("folder", "")).resolve())
-        for name, template in service.get("files", {}).items():
-            if isinstance(template, str):
-                service["files"][name] = str(file.parent.resolve() / expand(template))
-        if "ca_file" in service:
-            service["ca_file"] = str(file.parent.resolve() / service["ca_file"])
-        if is_user_file(service.get("kind")):
-            service["kind"] = str((file.parent / service["kind"]).resolve())
-    absolute_compose_files(application["system"], file.parent.resolve())
+    _make_paths_absolute(application, file.parent.resolve())  # This file may be in another folder.
     write_short_form(application["system"])  # The keys of this file and its overrides come on top.
 
     inherited: TomlTable = {"recovery_timeout": RECOVERY_TIMEOUT} | _only(application, INHERITED_TOP_LEVEL_KEYS)
     inherited["expect"] = _only(application.get("expect", {}), APPLICATION_KEYS)
     workload = _only(application.get("workload", {}), INHERITED_WORKLOAD_KEYS)
-    if "scenario" in workload:
-        workload["folder"] = str((file.parent / workload.get("folder", "")).resolve())
     inherited["workload"] = {"rate": 0, "timeout": CLIENT_TIMEOUT} | workload  # Clients send only what trials need.
     # Trials run one at a time, and each waits for the recovery. So the run needs no grace period after the last one.
     # The empty list keeps a file without a trial from getting the default faults.
@@ -115,6 +101,26 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
 
     own = {key: value for key, value in data.items() if key not in ("application", "set")}
     return _merge(inherited, own)
+
+
+def _make_paths_absolute(application: TomlTable, folder: Path) -> None:
+    """Replace the paths that are relative to the application's `folder`, in place."""
+    for service in service_tables(application["system"]).values():
+        # "{data}" is no path: it stands for a folder that chaosctl makes for each node.
+        if "start" in service and service.get("folder") != "{data}":
+            service["folder"] = str((folder / service.get("folder", "")).resolve())
+        for name, template in service.get("files", {}).items():
+            if isinstance(template, str):
+                service["files"][name] = str(folder / expand(template))
+        if "ca_file" in service:
+            service["ca_file"] = str(folder / service["ca_file"])
+        if is_user_file(service.get("kind")):
+            service["kind"] = str((folder / service["kind"]).resolve())
+    absolute_compose_files(application["system"], folder)
+
+    workload = application.get("workload", {})
+    if "scenario" in workload:
+        workload["folder"] = str((folder / workload.get("folder", "")).resolve())
 
 
 def _only(table: TomlTable, keys: Sequence[str]) -> TomlTable:
