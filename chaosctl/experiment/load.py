@@ -6,7 +6,7 @@ Loading has these steps:
 2. Read the user's Python files that the experiment names (own_code.py).
 3. Pick the `Scope` of the subject (validation/scope.py). It has that subject's defaults and checks.
 4. Replace secrets by references, add the subject's defaults, and convert the bounds of thresholds to numbers.
-5. Build the tables (toml/tables.py), and check their options and then the tables against each other (validation/).
+5. Build the tables (toml/tables.py) and name the nodes. Check the options, and then the tables (validation/).
 6. Check each alternative value in `[swarm]`, and what else needs a valid experiment.
 
 An error in steps 1 and 2 ends the loading. Steps 3 to 5 continue after an error, so the user sees them all at once.

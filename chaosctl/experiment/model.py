@@ -295,7 +295,7 @@ class ServiceTable(Table):
 
 
 class ServiceNames(NamedTuple):
-    """What loading derives from the names of the services."""
+    """What loading derives from the names of the services (services/short_form.py). No table of the file."""
 
     own_nodes: Mapping[str, list[str]] = {}
     """The nodes that are named after their service. A service that is not listed has those of `system.nodes`."""
@@ -356,7 +356,7 @@ class SystemTable(TableWithOptions):
         """What is tested, in a few words: the pattern, or the user's program."""
         if self.has_named_programs:
             return APPLICATION_TEXT
-        for service in self.services.values():
+        if service := next(iter(self.services.values()), None):
             return service.subject
         return self.pattern or f"your node {' '.join(self.command or ())}".strip()
 
@@ -408,6 +408,7 @@ class SystemTable(TableWithOptions):
         return {name: self._names.own_nodes.get(name) or self._given_nodes() for name in running}
 
     def nodes_by_service_role(self) -> dict[str, tuple[str, ...]]:
+        """Return the nodes of each service that is a role."""
         return {name: tuple(nodes) for name, nodes in self.replicas().items() if name in self._names.roles}
 
     def left_out_nodes(self) -> set[str]:

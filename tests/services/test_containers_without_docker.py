@@ -9,7 +9,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService
-from chaosctl.experiment.model import ContainerTable, ServiceTable, SystemTable
+from chaosctl.experiment.model import ContainerTable, ServiceNames, ServiceTable, SystemTable
 from chaosctl.services.containers import project
 from chaosctl.services.containers.container import MAX_QUOTED_CHARS, AttachedContainer, Container
 from chaosctl.support.errors import RunError
@@ -17,7 +17,7 @@ from chaosctl.support.masking import mask
 
 SAVED_SYSTEM = SystemTable(
     compose=["compose.yaml"], services={"api": ServiceTable(container=ContainerTable(service="api"))}
-)
+).with_names(ServiceNames(own_nodes={"api": ["api"]}))
 """As in the experiment that a run has saved, which loads without a look at the Compose file."""
 
 
