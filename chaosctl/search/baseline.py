@@ -13,7 +13,7 @@ If anything looks worse, the other 15 run too, and the significance test uses al
 
 import json
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -35,6 +35,7 @@ from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, pla
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import plural
 from chaosctl.support.user_code import UserCode
 
 FORMAT_VERSION = 2
@@ -68,6 +69,8 @@ class SeedVerdict(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The failed checks, without thresholds."""
     is_suspected: bool = False
     """Whether a check found something wrong that the run could not prove."""
+    lower_bounds: list[str] = []
+    """The keys of `Baseline.metrics` whose value in this seed is only a lower bound."""
 
 
 class Baseline(msgspec.Struct, kw_only=True):
@@ -133,6 +136,7 @@ def _seed_verdict(result: SeedResult | JobFailure) -> SeedVerdict:
         why=result.why,
         violated=violated,
         is_suspected=result.is_suspected,
+        lower_bounds=[name for name in result.lower_bounds if _is_tracked(name)],
     )
 
 
@@ -360,7 +364,29 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         why = f"{len(lost_seeds)} of {len(old)} seeds no longer have a value"
         signs = [1] * len(lost_seeds) + [-1] * len(gained_seeds)
         return replace(change, seed=min(lost_seeds), why=why, is_worse=signed_rank_p_value(signs) <= alpha)
-    return _rate_change(change, old, new, tolerance, alpha)
+
+    change = _rate_change(change, old, new, tolerance, alpha)
+    if change.is_worse or load_metric(metric).better == "higher":
+        return change
+    return _rate_lower_bounds(change, _bounded_seeds(name, before, new), _bounded_seeds(name, now, new), alpha)
+
+
+def _rate_lower_bounds(change: BaselineChange, old: set[int], new: set[int], alpha: float) -> BaselineChange:
+    """Keep a change from looking harmless if, in the seeds `new`, its value is only a lower bound.
+
+    An outage that never ended may measure less than one that did. So it is worse if significantly more seeds have one.
+    """
+    if not new:
+        return change
+    signs = [1] * len(new - old) + [-1] * len(old - new)
+    is_worse = len(new) > len(old) and signed_rank_p_value(signs) <= alpha
+    why = f"only a lower bound in {len(new)} {plural(len(new), 'seed')}, and in {len(old)} before"
+    seed = min(new - old or new)
+    return replace(change, is_worse=is_worse, why=why, seed=seed, seed_before=None, seed_now=None, spread=None)
+
+
+def _bounded_seeds(name: str, baseline: Baseline, seeds: Iterable[int]) -> set[int]:
+    return {seed for seed in seeds if name in baseline.seeds[seed].lower_bounds}
 
 
 def _rate_change(change: BaselineChange, old: Sample, new: Sample, tolerance: float, alpha: float) -> BaselineChange:

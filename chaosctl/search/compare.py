@@ -20,7 +20,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.folder import create_run_folder, safe_name
-from chaosctl.analysis.history.files.measurements import MeasuredMetric
 from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.experiment.model import Experiment
@@ -32,7 +31,7 @@ from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import slowdown_to_repeat
 from chaosctl.search.pool import JobFailure
-from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, plan_of
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, lower_bounds_of, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
 from chaosctl.support.errors import ExitCode, RunError, require_linux
 
@@ -57,8 +56,6 @@ class ColumnResult(SeedResult, kw_only=True):
 
     checked: tuple[str, ...] = ()
     """The checks and thresholds that passed or failed, and so were not unknown."""
-    lower_bounds: tuple[str, ...] = ()
-    """The metrics whose true value may be higher, such as the time of a recovery that the run did not see end."""
     windows: tuple[Window, ...] = ()
     """The availability over time."""
     is_disturbed: bool = False
@@ -79,7 +76,7 @@ class ColumnResult(SeedResult, kw_only=True):
                 *(threshold.metric for threshold in verdict.thresholds if threshold.result != "unknown"),
             ),
             metrics=flatten_metrics(metrics),
-            lower_bounds=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),
+            lower_bounds=lower_bounds_of(metrics),
             is_disturbed=bool(run.verdict.disturbance),
             windows=tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS)),
             folder=str(run.folder or ""),
@@ -239,11 +236,6 @@ def _jobs(comparison: Comparison) -> Iterator[ColumnJob]:
     for seed in comparison.seeds:
         for index, experiment_toml in enumerate(experiment_tomls):
             yield ColumnJob(index, experiment_toml, seed)
-
-
-def _is_lower_bound(measured: MeasuredMetric) -> bool:
-    """Return whether the run ended before the event that this metric waits for."""
-    return any(value.is_lower_bound for value in measured.values)
 
 
 def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *, may_start_over: bool) -> FinishedJobs:

@@ -9,9 +9,11 @@ Only failed checks, missed thresholds and availability then decide the exit code
 always differ by chance.
 """
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from statistics import fmean, median, median_high
+from statistics import fmean, median
+from typing import NamedTuple
 
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import (
@@ -149,14 +151,12 @@ def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]]) ->
     metric, phase, slices = MetricKey.parse(name)
     definition = load(metric)
 
-    first, *others = columns
-    reference = _sample(name, first)
-    values = [_summarize_sample(metric, reference, first)]
-    for results in others:
-        sample = _sample(name, results)
-        value = _summarize_sample(metric, sample, results)
-        if value is not None and reference:
-            value = {**value, **_difference(reference, sample, definition.better)}
+    reference, *others = (_Values.of(name, results) for results in columns)
+    values = [_summarize_values(reference)]
+    for other in others:
+        value = _summarize_values(other)
+        if value is not None and reference.measured:
+            value = {**value, **_difference(reference, other, definition.better)}
         values.append(value)
 
     return {
@@ -169,41 +169,55 @@ def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]]) ->
     }
 
 
-def _sample(name: str, results: Mapping[int, ColumnResult]) -> Sample:
-    return {seed: result.metrics[name] for seed, result in results.items() if name in result.metrics}
+class _Values(NamedTuple):
+    """The values of one key in one column."""
+
+    measured: Sample
+    at_most: Sample
+    """The same, with infinity for each lower bound: if the run ended during an outage, that may never have ended."""
+
+    @classmethod
+    def of(cls, name: str, results: Mapping[int, ColumnResult]) -> "_Values":
+        measured = {seed: result.metrics[name] for seed, result in results.items() if name in result.metrics}
+        return cls(measured, measured | {seed: math.inf for seed in measured if name in results[seed].lower_bounds})
+
+    @property
+    def is_median_exact(self) -> bool:
+        """The median of 1, 2 and "at least 9" is exactly 2. That of 1, "at least 2" and 9 is only a lower bound."""
+        return median(self.measured.values()) == median(self.at_most.values())
 
 
-def _summarize_sample(metric: str, sample: Sample, results: Mapping[int, ColumnResult]) -> ColumnValue | None:
-    """Summarise one column's sample of a metric. Return None if no seed has a value."""
-    if not sample:
+def _summarize_values(values: _Values) -> ColumnValue | None:
+    """Return None if no seed has a value."""
+    numbers = values.measured.values()
+    if not numbers:
         return None
-    # Some values are only lower bounds: if the run ended before the system recovered, the true recovery time is longer.
-    # The median is then a lower bound too ("at_least"), unless all such values lie above it. The median of 1, 2 and
-    # "at least 9" is exactly 2. The median of 1, "at least 2" and 9 is at least 2.
-    lower_bounds = [value for seed, value in sample.items() if metric in results[seed].lower_bounds]
     return {
-        "median": median(sample.values()),
-        "min": min(sample.values()),
-        "max": max(sample.values()),
-        "seeds": len(sample),
-        "at_least": any(value <= median_high(sample.values()) for value in lower_bounds),
+        "median": median(numbers),
+        "min": min(numbers),
+        "max": max(numbers),
+        "seeds": len(numbers),
+        "at_least": not values.is_median_exact,
     }
 
 
-def _difference(reference: Sample, sample: Sample, better: str) -> ColumnDifference:
+def _difference(reference: _Values, other: _Values, better: str) -> ColumnDifference:
     """Compare a column with the first one. `better` is "higher", "lower", or "" for a neutral metric."""
-    difference = median(sample.values()) - median(reference.values())
-    changes = [sample[seed] - reference[seed] for seed in sample if seed in reference]
-    higher, lower = (sample, reference) if difference > 0 else (reference, sample)
+    old, new = reference.measured, other.measured
+    difference = median(new.values()) - median(old.values())
+    changes = [new[seed] - old[seed] for seed in new if seed in old]
+    higher, lower = (other, reference) if difference > 0 else (reference, other)
 
     rating = ""
+    # A column is lower only if it would be so whatever its lower bounds hide.
     # The test is two-sided, so each direction gets half of ALPHA.
-    if better and difference and is_significantly_higher(higher, lower, ALPHA / 2):
+    is_lower = median(lower.at_most.values()) < median(higher.measured.values())
+    if better and is_lower and is_significantly_higher(higher.measured, lower.at_most, ALPHA / 2):
         direction = "higher" if difference > 0 else "lower"
         rating = "better" if direction == better else "worse"
     return {
         "difference": difference,
-        "interval": bootstrap_interval(reference, sample),
+        "interval": bootstrap_interval(old, new),
         "higher_in": sum(change > 0 for change in changes),
         "lower_in": sum(change < 0 for change in changes),
         "of": len(changes),

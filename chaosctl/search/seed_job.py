@@ -10,7 +10,7 @@ Sweeps, baselines and comparisons are made of such jobs. There are three ways to
 import re
 import time
 from collections import Counter
-from collections.abc import Generator, Iterable
+from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from sys import intern
@@ -63,6 +63,8 @@ class SeedResult(msgspec.Struct, kw_only=True):
     """The names of the failed checks and thresholds."""
     metrics: dict[str, float] = {}
     """Values by metric and phase, with keys such as "availability/faults"."""
+    lower_bounds: tuple[str, ...] = ()
+    """The keys of `metrics` whose true value may be higher, such as the length of an outage that never ended."""
     rare_events: dict[str, int] = msgspec.field(default_factory=dict, name="sometimes")
     """How often each event happened that the pattern expects in at least some seeds, such as a refused ballot."""
     effective_faults: int = msgspec.field(default=0, name="hit")
@@ -124,15 +126,22 @@ def plan_of(job: SeedJob) -> Plan:
 
 def flatten_metrics(metrics: RunMetrics) -> dict[str, float]:
     """Return each number by its `MetricKey` as text. Missing and per-node values are omitted."""
-    values: dict[str, float] = {}
+    return {key: number for key, number, _is_lower_bound in _keyed_numbers(metrics)}
+
+
+def lower_bounds_of(metrics: RunMetrics) -> tuple[str, ...]:
+    """Return the keys of `flatten_metrics` whose number is only a lower bound."""
+    return tuple(key for key, _number, is_lower_bound in _keyed_numbers(metrics) if is_lower_bound)
+
+
+def _keyed_numbers(metrics: RunMetrics) -> Iterator[tuple[str, float, bool]]:
     for metric, measured in metrics.items():
         for value in measured.values:
             if value.value is not None and not value.node:
                 # A slice narrows a value to one side of a partition, one operation (`f`), or one type.
                 slices = tuple(part for part in (value.side, value.f, value.type) if part)
-                key = MetricKey(metric, value.phase, slices)
-                values[intern(str(key))] = float(value.value)  # Interned, because every seed repeats these keys.
-    return values
+                key = intern(str(MetricKey(metric, value.phase, slices)))  # Every seed repeats these keys.
+                yield key, float(value.value), value.is_lower_bound
 
 
 def _ignore_ineffective_faults(run: RunResult) -> RunResult:
@@ -177,6 +186,7 @@ def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
         cause=verdict.cause,
         is_suspected=verdict.is_suspected,
         metrics=flatten_metrics(run.metrics),
+        lower_bounds=lower_bounds_of(run.metrics),
         rare_events={name: event_counts[name] for name in rare_events},
         effective_faults=len(_effective_occurrences(recording)),
         dropped_messages=sum(1 for row in recording.messages() if row.status == "dropped"),

@@ -402,23 +402,29 @@ def _groups_by_cause(results: list[SeedResult]) -> list[SeedGroup]:
 
 def _metric_quantiles(results: list[SeedResult]) -> dict[str, Any]:
     """Return the unit and quantiles of each value over the seeds, in the order in which reports list metrics."""
-    samples: dict[str, list[float]] = {}
-    for result in results:
-        for name, value in result.metrics.items():
-            samples.setdefault(name, []).append(value)
-    metric_of = {name: MetricKey.parse(name).metric for name in samples}
-    names = sorted(samples, key=lambda name: position_in_reports(metric_of[name]))
-    return {name: {"unit": load(metric_of[name]).unit, **_quantiles(samples[name])} for name in names}
+    keys = dict.fromkeys(name for result in results for name in result.metrics)
+    metric_of = {name: MetricKey.parse(name).metric for name in keys}
+    names = sorted(metric_of, key=lambda name: position_in_reports(metric_of[name]))
+    return {name: {"unit": load(metric_of[name]).unit, **_distribution(name, results)} for name in names}
 
 
-def _quantiles(values: list[float]) -> dict[str, float]:
+def _distribution(name: str, results: list[SeedResult]) -> dict[str, Any]:
+    """Return the quantiles of one value. If some of them are only lower bounds, `at_least` names them."""
+    results = [result for result in results if name in result.metrics]
+    measured = _quantiles(result.metrics[name] for result in results)
+    at_most = _quantiles(math.inf if name in result.lower_bounds else result.metrics[name] for result in results)
+    lower_bounds = [quantile for quantile in QUANTILES if measured[quantile] < at_most[quantile]]
+    return {"seeds": len(results), **measured, **({"at_least": lower_bounds} if lower_bounds else {})}
+
+
+def _quantiles(values: Iterable[float]) -> dict[str, float]:
     """Return the quantiles by nearest rank, so that each is the value of an actual seed."""
     ordered = sorted(values)
-    distribution: dict[str, float] = {"seeds": len(ordered)}
+    quantiles = {}
     for name, share in QUANTILES.items():
         rank = math.ceil(share * len(ordered) - 1e-9)  # A rounding error must not push a whole rank up.
-        distribution[name] = ordered[max(0, rank - 1)]
-    return distribution
+        quantiles[name] = ordered[max(0, rank - 1)]
+    return quantiles
 
 
 def _median(numbers: Iterable[int]) -> float | None:

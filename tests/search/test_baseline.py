@@ -25,10 +25,12 @@ from chaosctl.search.baseline import (
     SeedVerdict,
     compare_with,
     find_changes,
+    from_results,
     path_of,
     read,
 )
 from chaosctl.search.pool import core_count
+from chaosctl.search.seed_job import SeedResult
 from chaosctl.support.errors import BadInput
 from tests.conftest import EXPERIMENTS, SHORT_PAXOS
 
@@ -109,6 +111,20 @@ def test_metric_missing_from_most_seeds_is_worse(missing, worse):
     now = [None] * missing + [1.0] * (SEED_COUNT - missing)
     changes = find_changes(make_baseline(takeover_time__all=1.0), make_baseline(takeover_time__all=now), tolerance=None)
     assert [change.is_worse for change in changes] == [worse]
+
+
+@pytest.mark.parametrize(("unended_before", "unended_now", "worse"), [(0, 20, True), (0, 1, False), (20, 20, False)])
+def test_an_outage_that_never_ended_is_no_improvement(unended_before, unended_now, worse):
+    def baseline_of(seconds, unended):
+        key = "recovery-time/all"
+        passed = {"verdict": "pass", "as_expected": True, "why": "", "metrics": {key: seconds}}
+        return from_results(
+            "", [SeedResult(seed=n, lower_bounds=(key,) if n < unended else (), **passed) for n in SEEDS]
+        )
+
+    (change,) = find_changes(baseline_of(2.0, unended_before), baseline_of(1.0, unended_now), tolerance=None)
+    assert change.is_worse is worse
+    assert change.why.startswith(f"only a lower bound in {unended_now} seed")
 
 
 def test_change_has_size_phase_and_worst_seed():

@@ -160,10 +160,20 @@ def test_lower_bound_is_marked():
     ended = [make_result(seed, takeover_time__all=0.1) for seed in range(4)]
     unended = [make_result(seed, takeover_time__all=2.0) for seed in range(4)]
     for result in unended[:3]:
-        result.lower_bounds = ("takeover-time",)
+        result.lower_bounds = ("takeover-time/all",)
     text = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
     assert ">= 2 s x20 worse" in text
     assert ">=: a lower bound" in text
+
+
+@pytest.mark.parametrize(("unended_s", "ratings"), [(0.5, ["", ""]), (2.0, ["worse", "better"])])
+def test_a_lower_bound_is_never_rated_as_the_lower_value(unended_s, ratings):
+    ended = [make_result(seed, takeover_time__all=1.0) for seed in range(8)]
+    unended = [make_result(seed, takeover_time__all=unended_s) for seed in range(8)]
+    for result in unended:
+        result.lower_bounds = ("takeover-time/all",)
+    documents = [as_document(comparison_of(*columns)) for columns in ((ended, unended), (unended, ended))]
+    assert [document["metrics"][0]["values"][1]["rating"] for document in documents] == ratings
 
 
 def test_partial_sample_shows_its_size():

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from chaosctl.experiment.load import load
+from chaosctl.reports.searches.sweep_text import metric_rows
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
@@ -291,3 +292,11 @@ def test_seed_of_a_damaged_line_runs_again(passing_experiment, tmp_path, damaged
     workers = InlinePool(passed)
     resumed = run_sweep(passing_experiment, SweepOptions(count=3), workers, tmp_path)
     assert (workers.seeds_run, len(resumed.results)) == ([1], 3)
+
+
+def test_a_quantile_that_an_unended_outage_may_raise_is_a_lower_bound(passing_experiment):
+    key = "recovery-time/all"
+    results = [passed(seed, metrics={key: seconds}) for seed, seconds in enumerate([1.0, 2.0, 3.0, 4.0, 5.0])]
+    results[3].lower_bounds = (key,)
+    metrics = as_document(Sweep(passing_experiment, SweepOptions(), results), {})["metrics"]
+    assert metric_rows(metrics, [key])[1] == ["recovery-time", "1 s", "1 s", "3 s", ">= 5 s", ">= 5 s"]

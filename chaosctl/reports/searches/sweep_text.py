@@ -168,13 +168,18 @@ def metric_rows(
     for key in keys:
         metric = metrics[key]
         if not _is_always_zero(metric):
-            rows.append([_metric_label(key), *(format_metric(metric[name], metric["unit"]) for name in quantiles)])
+            rows.append([_metric_label(key), *(_quantile_text(metric, name) for name in quantiles)])
     return rows
+
+
+def _quantile_text(metric: Mapping[str, Any], quantile: str) -> str:
+    prefix = ">= " if quantile in metric.get("at_least", ()) else ""
+    return prefix + format_metric(metric[quantile], metric["unit"])
 
 
 def _is_always_zero(metric: Mapping[str, Any]) -> bool:
     """Return whether a metric was 0 with every seed. It then gets no row."""
-    return all(metric[quantile] == 0 for quantile in QUANTILES)
+    return "at_least" not in metric and all(metric[quantile] == 0 for quantile in QUANTILES)
 
 
 def zeros_note(metrics: Mapping[str, Mapping[str, Any]], keys: Collection[str]) -> str:

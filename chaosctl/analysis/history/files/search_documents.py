@@ -79,7 +79,7 @@ class SweepDocument(TypedDict):
     sometimes: dict[str, RareEventCount]
     """By name, the rare events that should happen in some seeds. If one never does, the sweep has not tested it."""
     metrics: dict[str, dict[str, Any]]
-    """For each metric, its `unit`, the number of `seeds`, and the quantiles."""
+    """For each metric, its `unit`, the number of `seeds`, and the quantiles. `at_least` names lower bounds."""
     wall_s: float
     seeds_per_s: float | None
     simulated_s_per_s: float | None
