@@ -17,7 +17,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.runner.planning import load_plan
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
-from chaosctl.search.pool import core_count
+from chaosctl.search.pool.local import core_count
 from chaosctl.support.errors import BadInput, Diagnostic
 
 

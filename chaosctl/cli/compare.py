@@ -1,6 +1,6 @@
 """`chaosctl compare`: run several experiments, or variants of one, with the same seeds and tabulate the results.
 
-This module turns the options into columns, and prints and saves the result. `search/compare.py` runs the columns.
+This module turns the options into columns, and prints and saves the result. `search/compare/` runs the columns.
 """
 
 import shutil
@@ -36,9 +36,9 @@ from chaosctl.search.compare import (
     prepare_process_runs,
     simulate_job,
 )
-from chaosctl.search.compare_columns import ColumnSpec, list_columns
-from chaosctl.search.compare_document import as_document, describe_regressions, exit_code_of_regressions
-from chaosctl.search.dask_pool import simulation_pool
+from chaosctl.search.compare.columns import ColumnSpec, list_columns
+from chaosctl.search.compare.document import as_document, describe_regressions, exit_code_of_regressions
+from chaosctl.search.pool import simulation_pool
 from chaosctl.support.errors import BadInput, Diagnostic, ExitCode
 from chaosctl.support.user_code import is_user_file
 

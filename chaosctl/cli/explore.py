@@ -23,12 +23,12 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.reports.searches import explore_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import plan_of
+from chaosctl.search.application import explore_application
 from chaosctl.search.application.confirmation import ApplicationFile
-from chaosctl.search.application.explore import explore_application
-from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.explore import ExploreOptions, as_document, write_files
 from chaosctl.search.explore import explore as explore_schedules
-from chaosctl.search.schedule_job import try_schedule
+from chaosctl.search.explore.schedule_job import try_schedule
+from chaosctl.search.pool import simulation_pool
 from chaosctl.support.errors import BadInput
 
 

@@ -1,6 +1,6 @@
 """`chaosctl shrink`: reduce a failing run to the smallest experiment that still fails.
 
-This module finds the experiment and the seed that the user means, and prints the result. `search/shrink.py` searches.
+This module finds the experiment and the seed that the user means, and prints the result. `search/shrink/` searches.
 """
 
 from pathlib import Path

@@ -30,7 +30,7 @@ from chaosctl.experiment.model import SIDES, Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.values import toml_text
-from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
 from chaosctl.support.error_messages import cannot_read

@@ -27,7 +27,7 @@ from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node import seeds
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, plan_of
 from chaosctl.support.errors import RunError
 

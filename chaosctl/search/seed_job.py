@@ -25,7 +25,7 @@ from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
-from chaosctl.search.pool import JobFailure
+from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.swarm import draw_experiment, load_cached
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S

@@ -31,7 +31,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.runner.subjects import subject_of
-from chaosctl.search.pool import JobFailure, JobRunner
+from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
 from chaosctl.support.error_messages import cannot_write

@@ -31,8 +31,8 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/explore_text.py": "explore",
     "reports/searches/sweep_text.py": "sweep",
     "search/application/": "explore",
-    "search/dask_pool.py": "sweep explore compare",
-    "search/compare_columns.py": "compare",
+    "search/pool/dask.py": "sweep explore compare",
+    "search/compare/columns.py": "compare",
 }
 """The commands that print the messages of a file or folder. Any command may print the others."""
 

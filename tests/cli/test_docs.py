@@ -21,7 +21,7 @@ from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.compare_columns import list_columns
+from chaosctl.search.compare.columns import list_columns
 from chaosctl.support.errors import ExitCode
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
 from tests.conftest import IS_FULL

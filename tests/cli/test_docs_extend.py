@@ -24,7 +24,7 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.dask_pool import DaskPool
+from chaosctl.search.pool.dask import DaskPool
 from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.runner.whole_program import echo_experiment
 

@@ -13,7 +13,7 @@ import sys
 from dataclasses import asdict
 from typing import Any
 
-from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.pool.local import JobFailure, Pool
 from tests.mutants.hunt import HuntJob, HuntResult, PlantedBug, SearchLimit, SearchResult, hunt, planted_bugs
 
 Results = dict[PlantedBug, HuntResult]

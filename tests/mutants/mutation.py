@@ -25,9 +25,9 @@ from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
-from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedule_job import ScheduleJob, load_with_durations, try_schedule
-from chaosctl.search.schedules import faults_at
+from chaosctl.search.explore.schedule_job import ScheduleJob, load_with_durations, try_schedule
+from chaosctl.search.explore.schedules import faults_at
+from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.support.errors import RunError
 from tests.conftest import EXPERIMENTS

@@ -13,9 +13,9 @@ from pathlib import Path
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedule_job import ScheduleJob, ScheduleResult, load_with_durations, try_schedule
-from chaosctl.search.schedules import PlacedFault, faults_at
+from chaosctl.search.explore.schedule_job import ScheduleJob, ScheduleResult, load_with_durations, try_schedule
+from chaosctl.search.explore.schedules import PlacedFault, faults_at
+from chaosctl.search.pool.local import JobFailure, Pool
 from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import PlantedBug, planted_bugs
 

@@ -8,8 +8,8 @@ from functools import cache
 
 import pytest
 
-from chaosctl.search.schedule_job import load_with_durations
-from chaosctl.search.schedules import PlacedFault
+from chaosctl.search.explore.schedule_job import load_with_durations
+from chaosctl.search.explore.schedules import PlacedFault
 from tests.conftest import every_third, text_of
 from tests.mutants.single_faults import (
     MATRIX_PAGE,

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.search.schedule_job import ScheduleJob, try_schedule
-from chaosctl.search.schedules import MESSAGE_ACTIONS, POINT_ACTIONS, FaultSite, PlacedFault
+from chaosctl.search.explore.schedule_job import ScheduleJob, try_schedule
+from chaosctl.search.explore.schedules import MESSAGE_ACTIONS, POINT_ACTIONS, FaultSite, PlacedFault
 from tests.conftest import text_of
 
 MATRIX_PAGE = Path(__file__).with_name("fault-matrix.md")

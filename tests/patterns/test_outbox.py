@@ -10,8 +10,8 @@ import pytest
 from chaosctl.patterns.transactions.outbox.messages import OutboxMessage, Receipt, StepOutcome
 from chaosctl.patterns.transactions.outbox.options import OutboxOptions
 from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
-from chaosctl.search.schedule_job import ScheduleJob, try_schedule
-from chaosctl.search.schedules import FaultSite, PlacedFault
+from chaosctl.search.explore.schedule_job import ScheduleJob, try_schedule
+from chaosctl.search.explore.schedules import FaultSite, PlacedFault
 from tests.conftest import text_of
 
 # Seeds with which each situation occurs.

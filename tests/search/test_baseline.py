@@ -29,7 +29,7 @@ from chaosctl.search.baseline import (
     path_of,
     read,
 )
-from chaosctl.search.pool import core_count
+from chaosctl.search.pool.local import core_count
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.support.errors import BadInput
 from tests.conftest import EXPERIMENTS, SHORT_PAXOS

@@ -17,9 +17,9 @@ from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns, prepare_process_runs
-from chaosctl.search.compare_columns import list_columns
-from chaosctl.search.compare_document import as_document
-from chaosctl.search.pool import JobFailure
+from chaosctl.search.compare.columns import list_columns
+from chaosctl.search.compare.document import as_document
+from chaosctl.search.pool.local import JobFailure
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.units import NS_PER_S
 from tests.analysis.checks.recording_builder import RecordingBuilder

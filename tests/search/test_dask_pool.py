@@ -12,8 +12,8 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.search.dask_pool import DaskPool
-from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.pool.dask import DaskPool
+from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
 from chaosctl.support.errors import BadInput
 from tests.conftest import text_of
@@ -69,7 +69,7 @@ def test_explore_and_compare_use_the_cluster(address, command, key, tmp_path, mo
 
 
 def test_scheduler_without_workers_is_bad_input(monkeypatch):
-    monkeypatch.setattr("chaosctl.search.dask_pool.WORKER_TIMEOUT_S", 0.2)
+    monkeypatch.setattr("chaosctl.search.pool.dask.WORKER_TIMEOUT_S", 0.2)
     with (
         distributed.LocalCluster(n_workers=0, dashboard_address=None) as empty,
         pytest.raises(BadInput, match="no workers"),
@@ -84,6 +84,6 @@ def test_a_job_that_raises_on_a_cluster_is_named(address):
 
 
 def test_missing_scheduler_is_bad_input(monkeypatch):
-    monkeypatch.setattr("chaosctl.search.dask_pool.CONNECT_TIMEOUT_S", 0.2)
+    monkeypatch.setattr("chaosctl.search.pool.dask.CONNECT_TIMEOUT_S", 0.2)
     with pytest.raises(BadInput, match="no scheduler answers"):
         list(DaskPool(jobs.square, "tcp://127.0.0.1:9").run([1]))

@@ -23,9 +23,9 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search.explore import Counterexample, Exploration, ExploreOptions, as_document, explore, write_files
-from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedule_job import ScheduleJob, ScheduleResult, try_schedule
-from chaosctl.search.schedules import FaultSite, PlacedFault
+from chaosctl.search.explore.schedule_job import ScheduleJob, ScheduleResult, try_schedule
+from chaosctl.search.explore.schedules import FaultSite, PlacedFault
+from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.support.errors import ExitCode
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import installed

@@ -10,8 +10,8 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.search.compare_columns import list_columns
-from chaosctl.search.compare_document import describe_regressions, exit_code_of_regressions
+from chaosctl.search.compare.columns import list_columns
+from chaosctl.search.compare.document import describe_regressions, exit_code_of_regressions
 from chaosctl.support.errors import BadInput, ExitCode
 
 EXAMPLES = Path(__file__).parents[2] / "examples"

@@ -11,7 +11,7 @@ from itertools import count
 
 import pytest
 
-from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.pool.local import JobFailure, Pool
 from tests.conftest import HANG_TIMEOUT_S
 from tests.search import jobs
 

@@ -12,7 +12,7 @@ from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.pool import Pool
+from chaosctl.search.pool.local import Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
 from chaosctl.search.sweep import SweepOptions, as_document, sweep
 from chaosctl.support.errors import ExitCode

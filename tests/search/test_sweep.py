@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from chaosctl.experiment.load import load
 from chaosctl.reports.searches.sweep_text import metric_rows
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.pool import JobFailure
+from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
 from chaosctl.search.sweep import SEEDS_FILE, Sweep, SweepOptions, as_document, keep_failures, sweep
 from chaosctl.support.errors import ExitCode, RunError

@@ -17,8 +17,8 @@ from chaosctl.experiment.validation.options import duration_options
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.explore import Exploration
-from chaosctl.search.schedule_job import ScheduleResult
-from chaosctl.search.schedules import FaultDurations
+from chaosctl.search.explore.schedule_job import ScheduleResult
+from chaosctl.search.explore.schedules import FaultDurations
 from chaosctl.search.seed_job import SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.support.errors import ExitCode

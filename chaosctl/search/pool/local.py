@@ -42,7 +42,7 @@ MAX_CRASHES_PER_JOB = 3
 EXIT_TIMEOUT_S = 5.0
 """How long a worker may take to exit after it has closed its pipe."""
 
-PRELOADED_MODULES = ["chaosctl.search.preload"]
+PRELOADED_MODULES = ["chaosctl.search.pool.preload"]
 """Modules that the fork server imports before it forks workers."""
 
 

@@ -1,7 +1,5 @@
 """Run jobs on a Dask cluster (`--dask ADDRESS`), with the same interface as the local `Pool`.
 
-Commands call `simulation_pool`, which chooses between the two.
-
 The scheduler repeats the jobs of a lost worker. All workers need the same version of chaosctl. A process runs only one
 simulation at a time, so give each worker one thread: `dask worker ADDRESS --nworkers 8 --nthreads 1`.
 """
@@ -13,7 +11,7 @@ from threading import Lock
 from typing import Any, Generic, TypeVar
 
 from chaosctl.runner.recording.run_folder import source_digest
-from chaosctl.search.pool import JobFailure, JobRunner, Pool, core_count
+from chaosctl.search.pool.local import JobFailure
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import files_read, using_files
@@ -31,15 +29,6 @@ WORKER_TIMEOUT_S = 60.0
 
 _SIMULATION_LOCK = Lock()
 """Keeps the threads of a worker from running two simulations at once."""
-
-
-def simulation_pool(
-    work: Callable[[JobT], ResultT], address: str | None, workers: int | None = None
-) -> JobRunner[JobT, ResultT]:
-    """Return the cluster at `address`, or else `workers` processes on this machine: by default, one per core."""
-    if address is not None:
-        return DaskPool(work, address)
-    return Pool(work, workers=workers or core_count())
 
 
 class DaskPool(Generic[JobT, ResultT]):

@@ -25,9 +25,14 @@ from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.node.seeds import random_stream
-from chaosctl.search.pool import JobFailure, JobRunner
-from chaosctl.search.schedule_job import ReachedSite, ScheduleJob, ScheduleResult, load_with_durations, try_schedule
-from chaosctl.search.schedules import (
+from chaosctl.search.explore.schedule_job import (
+    ReachedSite,
+    ScheduleJob,
+    ScheduleResult,
+    load_with_durations,
+    try_schedule,
+)
+from chaosctl.search.explore.schedules import (
     FaultDurations,
     PlacedFault,
     Schedule,
@@ -36,6 +41,7 @@ from chaosctl.search.schedules import (
     operator_commands,
     with_schedule,
 )
+from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.support.errors import ExitCode
 
 MAX_COUNTEREXAMPLE_FILES = 100

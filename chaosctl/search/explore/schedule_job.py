@@ -21,7 +21,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import MAX_EXTENSIONS, extend_plan, judge_in_simulation
-from chaosctl.search.schedules import FaultDurations, FaultSite, Schedule, operator_commands, with_schedule
+from chaosctl.search.explore.schedules import FaultDurations, FaultSite, Schedule, operator_commands, with_schedule
 from chaosctl.support.errors import RunError
 
 

@@ -24,8 +24,8 @@ from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.subjects import subject_of
-from chaosctl.search.reduction import Reduction, ValueChange, with_script
-from chaosctl.search.single_messages import has_random_messages, with_constant_latency, with_single_messages
+from chaosctl.search.shrink.reduction import Reduction, ValueChange, with_script
+from chaosctl.search.shrink.single_messages import has_random_messages, with_constant_latency, with_single_messages
 from chaosctl.support.errors import BadInput, RunError
 from chaosctl.support.units import NS_PER_S, to_ns
 

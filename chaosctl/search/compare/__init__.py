@@ -7,7 +7,8 @@
     seed 1    job 3      job 4
 
 The columns take turns, so on real processes a busy machine affects them all alike. `fill_columns` runs the jobs, either
-in a pool that calls `simulate_job`, or as `prepare_process_runs` says. `compare_document.py` summarises the columns.
+in a pool that calls `simulate_job`, or as `prepare_process_runs` says. `columns.py` makes the columns from the
+command's options, and `document.py` summarises their results.
 """
 
 from collections import deque
@@ -30,7 +31,7 @@ from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import slowdown_to_repeat
-from chaosctl.search.pool import JobFailure
+from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, lower_bounds_of, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
 from chaosctl.support.errors import ExitCode, RunError, require_linux
