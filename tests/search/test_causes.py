@@ -21,7 +21,7 @@ from chaosctl.search.application.sites import Site
 
 def suspect(kind, *subjects, request="POST /pay", stopped_before="", crash=None, answer_to=None):
     site = answer_to and Site(MessageKind("broker", "worker", f"answer to {answer_to}"), 1, True, True, True, (0, 0))
-    candidate = Candidate(request, "crash" if crash else "reset", site, (("target", crash),) if crash else ())
+    candidate = Candidate(request, "crash" if crash else "reset", site, crash_target=crash)
     symptom = Symptom(kind=kind, title="", subjects=list(subjects), stopped_before=stopped_before)
     return suspect_of(candidate, symptom, 0, {"broker": ServiceTable(kind="redis")})
 

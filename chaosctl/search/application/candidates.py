@@ -1,4 +1,4 @@
-"""List the trials that are worth running for a request.
+"""List the trials that are worth running, and put them in order.
 
 The faults test *programs*, the services that run the user's code, and not databases or brokers. One request may cause
 200 messages, but inside a transaction a reset anywhere has the same effect. So the default plan has these trials:
@@ -10,24 +10,27 @@ The faults test *programs*, the services that run the user's code, and not datab
     race        the request is held before a write that may rely on an earlier read, while a second request runs
 
 Each kind has a limit per request, except that every kind of commit gets a reset. `--thorough` tries every message.
+
+`RequestTrials` chooses among the sites of one request. `default_plan` joins the choices for all requests.
 """
 
 import re
-from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from itertools import pairwise
-from typing import NamedTuple, TypeVar
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import KW_ONLY, dataclass
+from enum import IntEnum
+from itertools import islice, pairwise, starmap, zip_longest
+from typing import Literal, TypeVar
 
 from chaosctl.experiment.application import BURST_RESETS, OUTAGE_S
-from chaosctl.experiment.model import FaultTable, Race
+from chaosctl.experiment.model import FaultTable, Race, SystemTable
 from chaosctl.experiment.system_text import why_it_forgets
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults import FAULTS
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.trials.client import CLIENTS_NAME
+from chaosctl.runner.trials.client import CLIENTS_NAME, MessageKind, TrialClient
 from chaosctl.runner.trials.walk import Target
-from chaosctl.search.application.sites import Site
+from chaosctl.search.application.sites import Link, Site
 from chaosctl.support.registry import load
 
 RESTART_AFTER = "10ms"
@@ -51,42 +54,53 @@ _WRITE_OR_LOCK = re.compile(
 _Item = TypeVar("_Item")
 
 
-class Candidate(NamedTuple):
+@dataclass(frozen=True)
+class Candidate:
     """A trial: a fault at a site of a request."""
 
     request: str
-    kind: str
-    """The kind of fault, or "race"."""
+    kind: Literal["reset", "crash", "delay", "half-open", "race"]
     site: Site | None
     """Without one, the fault starts just before the request."""
-    keys: tuple[tuple[str, object], ...] = ()
-    """More keys of its entry in `[[faults]]`."""
+    _: KW_ONLY
+    crash_target: str | None = None
+    is_outage: bool = False
+    """Whether the crashed service stays down for long."""
+    is_burst: bool = False
+    """Whether the reset is repeated, so that a pool that leaks connections runs empty."""
+    link: Link | None = None
+    """What a reset without a site breaks."""
+    delay_s: float | None = None
+    race: Race | None = None
 
     @property
-    def crash_target(self) -> str | None:
-        return next((str(value) for key, value in self.keys if key == "target"), None)
+    def required_test(self) -> tuple[str, Race | MessageKind] | None:
+        """The request with its kind of race or of commit. A pass needs one trial of each such pair.
 
-    @property
-    def is_outage(self) -> bool:
-        return dict(self.keys).get("restart_after", RESTART_AFTER) != RESTART_AFTER
+        Other trials have None. They may be missed, for example because a cache has answered the read.
+        """
+        if self.race:
+            return self.request, self.race
+        if self.site and self.site.commits:
+            return self.request, self.site.group
+        return None
 
-    def breaks(self, link: tuple[str, str]) -> bool:
-        """Return whether the first service of a link must connect to the second anew, without a restart of its own."""
-        keys = dict(self.keys)
-        ends = self.site.message[:2] if self.site else (keys.get("from"), keys.get("to"))
-        return self.crash_target == link[1] or (self.kind in ("reset", "half-open") and set(ends) == set(link))
+    def breaks(self, link: Link) -> bool:
+        """Return whether the source of a link must connect to its other end anew, without a restart of its own."""
+        own_link = self.site.link if self.site else self.link
+        is_on_link = own_link is not None and set(own_link) == set(link)
+        return self.crash_target == link.dest or (self.kind in ("reset", "half-open") and is_on_link)
 
     @property
     def action(self) -> str:
         """The fault in a few words, without its place."""
-        keys = dict(self.keys)
-        if self.kind == "race":
-            return f"race ({keys['race']}), held"
-        if self.kind == "crash":
+        if self.race:
+            return f"race ({self.race}), held"
+        if self.crash_target:
             return f"{'outage' if self.is_outage else 'crash'} of {self.crash_target}"
-        if "from" in keys:
-            return f"reset of {keys['from']} -> {keys['to']}"
-        return f"{BURST_RESETS} resets" if "burst" in keys else self.kind
+        if self.link:
+            return f"reset of {self.link.source} -> {self.link.dest}"
+        return f"{BURST_RESETS} resets" if self.is_burst else self.kind
 
     def __str__(self) -> str:
         return f"{self.action} at {self.site} [{self.request}]" if self.site else f"{self.action} [{self.request}]"
@@ -100,7 +114,18 @@ class Candidate(NamedTuple):
                 table["when"]["nth"] = site.nth
             if site.requires_id:
                 table["when"]["with_id"] = True
-        return table | dict(self.keys)
+        if self.crash_target:
+            table["target"] = self.crash_target
+            table["restart_after"] = duration_text(OUTAGE_S) if self.is_outage else RESTART_AFTER
+        if self.is_burst:
+            table["burst"] = BURST_RESETS
+        if self.link:
+            table |= {"from": self.link.source, "to": self.link.dest, "duration": duration_text(LINK_RESET_S)}
+        if self.delay_s:
+            table["amount"] = duration_text(self.delay_s)
+        if self.race:
+            table["race"] = self.race
+        return table
 
     def as_fault(self, count: int = 1) -> FaultTable:
         """Return the validated fault that the runner applies."""
@@ -109,54 +134,33 @@ class Candidate(NamedTuple):
         return fault_class.model_validate(table)
 
 
-@dataclass
-class Candidates:
-    """The trials for one request. `may_send_twice` says whether a repeated request can be judged."""
+class RequestTrials:
+    """The possible trials for one request. `may_send_twice` says whether a repeated request can be judged."""
 
-    target: Target
-    sites: list[Site]
-    plan: Plan
-    may_send_twice: bool
-
-    def __post_init__(self) -> None:
-        self._services = self.plan.experiment.system.services
-        self.sites = [site for site in self.sites if self._program_under_test(site)]
+    def __init__(self, target: Target, sites: list[Site], plan: Plan, *, may_send_twice: bool) -> None:
+        self.target = target
+        self._plan = plan
+        self._may_send_twice = may_send_twice
+        self._services = plan.experiment.system.services
+        self.sites = [site for site in sites if self._program_under_test(site)]
         self._firsts = [site for site in self.sites if site.nth == 1]
         self._commits = [site for site in self._firsts if site.commits and not site.is_answer]
         self._confirmations = [site for site in self._firsts if site.commits and site.is_answer]
+        confirmed = {site.group for site in self._confirmations}
+        self._unconfirmed = [site for site in self._commits if site.group not in confirmed]
         self.deliveries = [site for site in self._firsts if self._is_delivery(site)]
 
     # The default plan.
 
     def faults(self) -> Iterator[Candidate]:
         """Yield the faults of the default plan. Within each kind, those that find most bugs come first."""
-        confirmed = {site.group for site in self._confirmations}
-        unconfirmed = [site for site in self._commits if site.group not in confirmed]
-        deliveries = self.deliveries
-        # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
-        to_client = [site for site in self._firsts if site.message.dest == CLIENTS_NAME and self.target.is_idempotent]
-        lost_commits = _spread(self._commits, MAX_LOST_COMMITS)
-        sizes = Counter(site.exchange for site in self.sites if _writes(site))  # The largest one is the main work.
-        lost_answers = sorted(self._confirmations, key=lambda site: -sizes[site.exchange])
-        for site in dict.fromkeys([*lost_answers, *unconfirmed, *lost_commits, *deliveries, *to_client]):
-            yield self._trial("reset", site)
-        for site in self._some_reads():
-            yield self._trial("reset", site)
-
-        # A crash needs work on both sides of it. After the last commit, only the answer is lost.
-        work = [site for site in self._confirmations if site.message in self.target.work]
-        if self.target.is_async:
-            handovers = [site for site, following in pairwise(self._confirmations) if site.callee != following.callee]
-            ranked = [*handovers, *deliveries, *unconfirmed, *_spread(work, MAX_CRASHES)]
-        else:
-            ranked = _spread(work if self.target.is_idempotent else work[:-1], MAX_CRASHES // 2)
-        for program in dict.fromkeys(map(self._program_under_test, ranked)):
-            own_sites = [site for site in dict.fromkeys(ranked) if self._program_under_test(site) == program]
-            yield from (self._crash(program, site) for site in own_sites[:MAX_CRASHES])
+        yield from (self._trial("reset", site) for site in self._reset_sites())
+        yield from self._crashes()
         if self.target.is_async:
             yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
         # Whoever waits for work without a timeout never notices that its connection is gone.
-        yield from (self._trial("half-open", site) for site in {each.group[:2]: each for each in deliveries}.values())
+        last_deliveries = {site.connection: site for site in self.deliveries}
+        yield from (self._trial("half-open", site) for site in last_deliveries.values())
 
     def races(self) -> Iterator[Candidate]:
         """Yield the races of the default plan."""
@@ -172,19 +176,13 @@ class Candidates:
         sites = [
             site for site in (*deliveries, *self._confirmations, *self.sites) if service in (site.caller, site.callee)
         ]
-        return self._crash(service, sites[0]) if sites else None
+        return self.crash(service, sites[0]) if sites else None
 
-    def burst_at(self, caller: str, callee: str) -> Candidate | None:
-        """Return a series of resets on a link, after which a pool that leaks is empty."""
-        sites = [site for site in self.sites if site.message[:2] == (caller, callee)]
+    def burst_at(self, link: Link) -> Candidate | None:
+        """Return a series of resets on a link, at a write if possible. None if the request does not use the link."""
+        sites = [site for site in self.sites if site.link == link]
         writes = [site for site in sites if _writes(site)] or sites
-        return self._trial("reset", writes[0], burst=BURST_RESETS) if sites else None
-
-    def crash_at_start(self, service: str, *, is_outage: bool = False) -> Candidate:
-        return self._crash(service, None, is_outage=is_outage)
-
-    def reset_of_link(self, caller: str, callee: str) -> Candidate:
-        return self._trial("reset", None, **{"from": caller, "to": callee, "duration": duration_text(LINK_RESET_S)})
+        return Candidate(self.target.name, "reset", writes[0], is_burst=True) if sites else None
 
     # `--thorough`.
 
@@ -197,25 +195,44 @@ class Candidates:
             yield self._trial("reset", site)
             # A crash anywhere inside a transaction rolls the whole transaction back.
             if site.commits or site.exchange not in committing:
-                yield self._crash(program, site)
+                yield self.crash(program, site)
             if site.commits or not site.is_answer:
                 yield self._delay(site)
             if site in self._confirmations:
                 yield self._trial("half-open", site)
                 if site.callee != program and not self._services[site.callee].stub:
-                    yield self._crash(site.callee, site)
-                    yield self._crash(site.callee, site, is_outage=True)
+                    yield self.crash(site.callee, site)
+                    yield self.crash(site.callee, site, is_outage=True)
         yield from self._races_at([site for site in sites if self._can_hold(site)])
 
     # Choosing sites.
 
+    def _reset_sites(self) -> list[Site]:
+        # The transaction with the most writes is the main work, so the loss of its answer comes first.
+        write_counts = Counter(site.exchange for site in self.sites if _writes(site))
+        answers = sorted(self._confirmations, key=lambda site: -write_counts[site.exchange])
+        commits = [*self._unconfirmed, *_spread(self._commits, MAX_LOST_COMMITS)]
+        # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
+        to_client = [site for site in self._firsts if site.message.dest == CLIENTS_NAME and self.target.is_idempotent]
+        return [*dict.fromkeys([*answers, *commits, *self.deliveries, *to_client]), *self._some_reads()]
+
+    def _crashes(self) -> Iterator[Candidate]:
+        """Yield crashes of each program. A crash needs work on both sides of it."""
+        work = [site for site in self._confirmations if site.message in self.target.work]
+        if self.target.is_async:
+            handovers = [site for site, following in pairwise(self._confirmations) if site.callee != following.callee]
+            ranked = [*handovers, *self.deliveries, *self._unconfirmed, *_spread(work, MAX_CRASHES)]
+        else:  # After the last commit, only the answer is lost.
+            ranked = _spread(work if self.target.is_idempotent else work[:-1], MAX_CRASHES // 2)
+        for program in dict.fromkeys(map(self._program_under_test, ranked)):
+            own_sites = [site for site in dict.fromkeys(ranked) if self._program_under_test(site) == program]
+            yield from (self.crash(program, site) for site in own_sites[:MAX_CRASHES])
+
     def _some_reads(self) -> Iterator[Site]:
         """Yield the first and the last message on each link that commits nothing, such as a read or a first write."""
         others = [site for site in self._firsts if not (site.commits or site.is_answer or site.caller == CLIENTS_NAME)]
-        for link in dict.fromkeys(site.message[:2] for site in others):
-            on_link = [
-                site for site in others if site.message[:2] == link and site.message.label not in ("BEGIN", "ROLLBACK")
-            ]
+        for link in dict.fromkeys(site.link for site in others):
+            on_link = [site for site in others if site.link == link and site.message.label not in ("BEGIN", "ROLLBACK")]
             yield from dict.fromkeys(on_link[:1] + on_link[-1:])
 
     def _holds(self) -> list[Site]:
@@ -224,24 +241,24 @@ class Candidates:
         A hold lets a second request overtake all earlier reads. A later hold covers more reads, but the second request
         may then wait for a lock of the first. So each write counts that follows a read, or begins a transaction.
         """
-        ranks: dict[Site, int] = {}
+        ranks: dict[Site, _HoldRank] = {}
         read_names: set[str] = set()
         written_exchanges = set()
         has_read = False
         for site in self.sites:
             if site.is_answer or site.caller == CLIENTS_NAME:
                 continue
-            verb, name, *_ = [*site.message.label.split(), ""]
+            verb, name, *_ = [*site.message.label.split(), ""]  # Such as "UPDATE stock". "BEGIN" names nothing.
             if not _writes(site):
                 has_read |= bool(name)
                 read_names.add(name)
                 continue
             if not ranks or (name in read_names and verb != "INSERT"):
-                ranks[site] = 0
+                ranks[site] = _HoldRank.FIRST_OR_OVERWRITE
             elif name in read_names or site.exchange not in written_exchanges:
-                ranks[site] = 1
+                ranks[site] = _HoldRank.INSERT_OR_NEW_TRANSACTION
             elif has_read:
-                ranks[site] = 2
+                ranks[site] = _HoldRank.AFTER_OTHER_READ
             read_names.discard(name)
             written_exchanges.add(site.exchange)
             has_read = False
@@ -270,25 +287,118 @@ class Candidates:
 
     # Making trials.
 
-    def _trial(self, kind: str, site: Site | None, **keys: object) -> Candidate:
-        return Candidate(self.target.name, kind, site, tuple(keys.items()))
+    def crash(self, service: str, site: Site | None, *, is_outage: bool = False) -> Candidate:
+        return Candidate(self.target.name, "crash", site, crash_target=service, is_outage=is_outage)
 
-    def _crash(self, service: str, site: Site | None, *, is_outage: bool = False) -> Candidate:
-        restart_after = duration_text(OUTAGE_S) if is_outage else RESTART_AFTER
-        return self._trial("crash", site, target=service, restart_after=restart_after)
+    def _trial(self, kind: Literal["reset", "half-open"], site: Site) -> Candidate:
+        return Candidate(self.target.name, kind, site)
 
     def _delay(self, site: Site) -> Candidate:
         """Return a delay. That of a worker with replicas is long, so that its lease on a job may expire meanwhile."""
         program = self._program_under_test(site)
-        is_worker = program not in self.plan.experiment.system.client_facing_services()
-        has_competitor = is_worker and len(self.plan.subject.placement[program]) > 1 and site.message.source == program
-        delay_s = max(self.plan.settle_s, MIN_DELAY_S) if has_competitor else MIN_DELAY_S
-        return self._trial("delay", site, amount=duration_text(delay_s))
+        is_worker = program not in self._plan.experiment.system.client_facing_services()
+        has_competitor = is_worker and len(self._plan.subject.placement[program]) > 1 and site.message.source == program
+        delay_s = max(self._plan.settle_s, MIN_DELAY_S) if has_competitor else MIN_DELAY_S
+        return Candidate(self.target.name, "delay", site, delay_s=delay_s)
 
     def _races_at(self, sites: Sequence[Site]) -> Iterator[Candidate]:
         races: list[Race] = ["together"] if self.target.partner else []
-        races += ["twice", "two-users"] if self.may_send_twice else ["two-users"]
-        return (self._trial("race", site, race=race) for site in sites for race in races)
+        races += ["twice", "two-users"] if self._may_send_twice else ["two-users"]
+        return (Candidate(self.target.name, "race", site, race=race) for site in sites for race in races)
+
+
+class _HoldRank(IntEnum):
+    """How likely a write is to rely on an earlier read, the most likely first."""
+
+    FIRST_OR_OVERWRITE = 0
+    """The request's first write, or a change to a table or key that it has read."""
+    INSERT_OR_NEW_TRANSACTION = 1
+    """An insert into a table that it has read, or the first write of a transaction."""
+    AFTER_OTHER_READ = 2
+
+
+# The trials of all requests.
+
+
+def default_plan(requests: list[RequestTrials], system: SystemTable, client: TrialClient) -> list[Candidate]:
+    """Return the trials of a search without `--thorough`, in their order."""
+    if not requests:
+        return []
+    by_request = []
+    known = set()
+    for request in requests:
+        # A scenario may send the same request in several steps. Only what comes together with it differs then.
+        identity = request.target.label, frozenset(site.message for site in request.sites)
+        if identity in known:
+            by_request.append([trial for trial in request.races() if trial.race == "together"])
+        else:
+            by_request.append([*request.faults(), *request.races()])
+        known.add(identity)
+
+    plan = _in_turns(by_request)
+    plan += [*_resets_of_links(requests, plan, system, client), *_crashes_of_services(requests, plan, system, client)]
+    return _with_outages(_kinds_in_turns(plan), requests, client)
+
+
+def thorough_additions(requests: list[RequestTrials], plan: list[Candidate], max_occurrences: int) -> list[Candidate]:
+    """Return the trials that `--thorough` runs after those of `plan`."""
+    everything = _in_turns([list(request.everything(max_occurrences)) for request in requests])
+    return _kinds_in_turns([trial for trial in everything if trial not in plan])
+
+
+def _resets_of_links(
+    requests: list[RequestTrials], plan: list[Candidate], system: SystemTable, client: TrialClient
+) -> Iterator[Candidate]:
+    """Yield a reset of each link that has none in `plan`, and a burst on each link to a server."""
+    covered = {trial.site.connection for trial in plan if trial.kind == "reset" and trial.site}
+    for link in sorted(starmap(Link, client.links)):
+        if system.services[link.source].stub:
+            continue
+        if link not in covered:
+            yield Candidate(requests[-1].target.name, "reset", site=None, link=link)
+        if client.is_server(link.dest):
+            yield from islice(filter(None, (request.burst_at(link) for request in requests)), 1)
+
+
+def _crashes_of_services(
+    requests: list[RequestTrials], plan: list[Candidate], system: SystemTable, client: TrialClient
+) -> Iterator[Candidate]:
+    """Yield a crash of each service that has none in `plan`."""
+    covered = {trial.crash_target for trial in plan}
+    # A server that hands work on may lose it, so a request with such work comes first.
+    async_first = sorted(requests, key=lambda request: not request.target.is_async)
+    for service in sorted(system.replicas(), key=client.is_server):
+        if service not in covered and not (system.services[service].stub or system.services[service].leave_out):
+            crashes = filter(None, (request.crash_of(service) for request in async_first))
+            yield next(crashes, requests[-1].crash(service, site=None))
+
+
+def _with_outages(plan: list[Candidate], requests: list[RequestTrials], client: TrialClient) -> list[Candidate]:
+    """Add an outage of each server at which a program waits for work. Only such a program can give up for good.
+
+    Some do so only if they are idle, and only at their first reconnection, as in celery#8030. So the outage precedes
+    every trial that breaks such a link. It comes no earlier, because it takes longer than a dozen others.
+    """
+    waiting = {Link(kind.source, kind.dest) for kind in client.background_kinds}
+    waiting.update(Link(site.message.dest, site.message.source) for request in requests for site in request.deliveries)
+    request = max(requests, key=lambda each: each.target.is_async)
+    for server in sorted({link.dest for link in waiting if client.is_server(link.dest)}):
+        links = [link for link in waiting if link.dest == server]
+        position = next((number for number, trial in enumerate(plan) if any(map(trial.breaks, links))), len(plan))
+        plan = [*plan[:position], request.crash(server, site=None, is_outage=True), *plan[position:]]
+    return plan
+
+
+def _kinds_in_turns(trials: list[Candidate]) -> list[Candidate]:
+    """Drop repeats, and let the kinds of trials take turns, so that a search that is cut short has tried each."""
+    by_kind: defaultdict[str, list[Candidate]] = defaultdict(list)
+    for trial in dict.fromkeys(trials):
+        by_kind[trial.kind].append(trial)
+    return _in_turns(by_kind.values())
+
+
+def _in_turns(lists: Iterable[list[Candidate]]) -> list[Candidate]:
+    return [trial for turn in zip_longest(*lists) for trial in turn if trial]
 
 
 def _writes(site: Site) -> bool:

@@ -1,6 +1,7 @@
 """Groups the trials that went wrong by their likely cause, so that one bug is one finding.
 
-A *cause* has a name, which is also its key in `[expect.accept]`. The subjects that are wrong follow the colon:
+A *cause* has a name, which is also its key in `[expect.accept]`. After the colon come its *subjects*, the
+tables, stubs or effects that are wrong:
 
     POST /pay, race: revenue                        whichever race, held wherever
     POST /pay, doubled: payments                    any fault can make a message come twice; the receiver is to blame
@@ -67,10 +68,9 @@ def suspect_of(candidate: Candidate, symptom: Symptom, position: int, services: 
         return Suspect(candidate, symptom, position, _cause_in_program(candidate, symptom))
 
     cause = Cause(f"lost in a crash of {name}", frozenset(symptom.subjects))
-    if why := why_it_forgets(name, server.kind, server.options):  # It may lose anything, so one line accepts all.
-        return Suspect(
-            candidate, replace(symptom, details=[why, *symptom.details]), position, Cause(cause.name, frozenset())
-        )
+    if why := why_it_forgets(name, server.kind, server.options):
+        cause = cause._replace(subjects=frozenset())  # It may lose anything, so one line accepts all.
+        symptom = replace(symptom, details=[why, *symptom.details])
     return Suspect(candidate, symptom, position, cause)
 
 

@@ -1,4 +1,4 @@
-"""Plan the trials for an application, run them all in one run, and note what they leave untested.
+"""Run all trials of an application in one run, and note what they leave untested.
 
 A trial that goes wrong is only a *suspect*: all trials share the servers, so an earlier one may be to blame, and the
 search does not wait long for late work. `confirmation.py` later repeats it on new servers.
@@ -6,23 +6,21 @@ search does not wait long for late work. `confirmation.py` later repeats it on n
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from itertools import chain, zip_longest
+from itertools import chain
 from statistics import mean
 from typing import Protocol
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.trials import TrialRecord
 from chaosctl.experiment.suggestions import join_names
-from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.trials.client import CLIENTS_NAME, MessageKind, TrialClient
+from chaosctl.runner.trials.client import MessageKind
 from chaosctl.runner.trials.driver import Trials
 from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, SAMPLE_COUNT, Sampler
-from chaosctl.runner.trials.walk import Diverged, Sample, Target
-from chaosctl.search.application.candidates import Candidate, Candidates
-from chaosctl.search.application.sites import Site, find_sites, messages_with_own_id
+from chaosctl.runner.trials.walk import Diverged, Target
+from chaosctl.search.application.candidates import Candidate, RequestTrials, default_plan, thorough_additions
+from chaosctl.search.application.sites import Site, find_sites, unreachable_writes
 from chaosctl.search.explore import ExploreOptions
-from chaosctl.services.traffic.labels import asked_label
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
@@ -68,7 +66,7 @@ class FaultSearch:
         """Plan the trials, and run them one by one. Raises BadInput if `--only` fits no request."""
         runner.is_patient = False
         runner.say = self._progress.say
-        await self._make_plan(runner)
+        self.candidates = await self._choose_candidates(runner)
         requests = count_text(len({candidate.request for candidate in self.candidates}), "request")
         self._progress.say(f"Running {count_text(len(self.candidates), 'trial')} for {requests}.")
         logged_ns = runner.clock.now_ns()
@@ -98,9 +96,9 @@ class FaultSearch:
             yield f"{count_text(untried, 'trial')} did not run, because {self._why_stopped}."
         yield from self._gaps
 
-        covered = {_required_test(candidate) for candidate, trial in self.trials.items() if not trial.missed}
+        covered = {candidate.required_test for candidate, trial in self.trials.items() if not trial.missed}
         for candidate, trial in self.trials.items():
-            if (test := _required_test(candidate)) and test not in covered:
+            if (test := candidate.required_test) and test not in covered:
                 covered.add(test)  # One sentence is enough for all its trials.
                 yield f"A trial did not happen: {candidate}. The reason: {trial.missed}."
 
@@ -132,34 +130,21 @@ class FaultSearch:
 
     # Planning.
 
-    async def _make_plan(self, runner: Trials) -> None:
+    async def _choose_candidates(self, runner: Trials) -> list[Candidate]:
         sampler = runner.sampler
-        by_target = []
+        requests = []
         for target in self._selected_targets(sampler):
             sites = await self._find_sites(sampler, target)
             if any(site.commits for site in sites) or any(sampler.measures(target)) or target.scenario.operation:
-                by_target.append(Candidates(target, sites, self._plan, runner.may_send_again(target)))
+                requests.append(RequestTrials(target, sites, self._plan, may_send_twice=runner.may_send_again(target)))
 
-        faults: list[list[Candidate]] = []
-        known_requests = set()
-        for each in by_target:
-            # A scenario may send the same request in several steps. Only what comes together with it differs then.
-            request = each.target.label, frozenset(site.message for site in each.sites)
-            if request in known_requests:
-                faults.append([race for race in each.races() if ("race", "together") in race.keys])
-            else:
-                faults.append([*each.faults(), *each.races()])
-            known_requests.add(request)
-        short_plan = _in_turns(faults)
-        short_plan += self._minimum_trials(by_target, short_plan, runner.client)
-        everything = _in_turns([list(each.everything(self._options.max_occurrences)) for each in by_target])
-
-        short_plan = _kinds_in_turns(short_plan)
-        _add_outages(short_plan, by_target, runner.client)
-        rest = _kinds_in_turns([candidate for candidate in dict.fromkeys(everything) if candidate not in short_plan])
-        self.candidates = short_plan + rest if self._options.is_thorough else short_plan
-        if rest and not self._options.is_thorough:
-            self.notes.append(f"--thorough adds {len(rest)} trials: each kind of fault at every message.")
+        usual = default_plan(requests, self._plan.experiment.system, runner.client)
+        further = thorough_additions(requests, usual, self._options.max_occurrences)
+        if self._options.is_thorough:
+            return usual + further
+        if further:
+            self.notes.append(f"--thorough adds {len(further)} trials: each kind of fault at every message.")
+        return usual
 
     def _selected_targets(self, sampler: Sampler) -> list[Target]:
         targets = sampler.targets()
@@ -196,56 +181,32 @@ class FaultSearch:
 
         sites: dict[tuple[MessageKind, int], Site] = {}
         for samples in [each for each in by_outcome.values() if len(each) >= SAMPLE_COUNT] or [usual_samples]:
-            for site in find_sites([_messages_of(target, sample) for sample in samples], sampler.client):
+            for site in find_sites(target, samples, sampler.client):
                 sites.setdefault((site.message, site.nth), site)
-            self._gaps += _unreachable_writes(target, samples, sites.values(), sampler.client)
+            self._gaps += unreachable_writes(target, samples, sites.values(), sampler.client)
         return list(sites.values())
-
-    def _minimum_trials(
-        self, by_target: list[Candidates], plan: list[Candidate], client: TrialClient
-    ) -> list[Candidate]:
-        """Return the trials to add to `plan`, so that every link is reset and every service crashes at least once."""
-        if not by_target:
-            return []
-        system = self._plan.experiment.system
-        reset_links = {each.site.group[:2] for each in plan if each.kind == "reset" and each.site}
-        more: list[Candidate | None] = []
-        for link in sorted(link for link in client.links if not system.services[link[0]].stub):
-            if link not in reset_links:
-                more.append(by_target[-1].reset_of_link(*link))
-            if client.is_server(link[1]):
-                more.append(next(filter(None, (each.burst_at(*link) for each in by_target)), None))
-
-        crashed = {candidate.crash_target for candidate in plan}
-        # A server that hands work on may lose it, so a request with such work comes first.
-        async_first = sorted(by_target, key=lambda each: not each.target.is_async)
-        for service in sorted(system.replicas(), key=client.is_server):
-            if service not in crashed and not (system.services[service].stub or system.services[service].leave_out):
-                crashes = filter(None, (each.crash_of(service) for each in async_first))
-                more.append(next(crashes, by_target[-1].crash_at_start(service)))
-        return [candidate for candidate in more if candidate]
 
     # What is not compared.
 
     def _note_measures(self, runner: Trials) -> None:
         sampler = runner.sampler
-        tested = [
-            target for target in sampler.targets() if any(target.name == each.request for each in self.candidates)
-        ]
-        measures = [sampler.measures(target) for target in tested]
-        unseen = [
-            target.name
-            for target, (compared, _) in zip(tested, measures, strict=True)
-            if not compared and target.scenario.operation not in runner.application.contracts
-        ]
+        requests = {candidate.request for candidate in self.candidates}
+        tested = [target for target in sampler.targets() if target.name in requests]
+        unseen = []
+        unstable: set[str] = set()
+        for target in tested:
+            compared, others = sampler.measures(target)
+            if not compared and target.scenario.operation not in runner.application.contracts:
+                unseen.append(target.name)
+            # Most unstable values are IDs and times, which nobody would expect to be compared.
+            unstable.update(str(measure) for measure in others if measure.kind != "values")
+
         if tested and len(unseen) == len(tested):
             self._gaps.append(
                 "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
             )
         else:
             self._note("Requests that change no table and call no stub", unseen)
-        # Most unstable values are IDs and times, which nobody would expect to be compared.
-        unstable = {str(each) for _, others in measures for each in others if each.kind != "values"}
         self._note("Changes that differ even without a fault", unstable)
         services = self._plan.experiment.system.services
         self._note("Services with leave_out", [name for name, service in services.items() if service.leave_out])
@@ -255,68 +216,3 @@ class FaultSearch:
         if listed := sorted(names):
             more = f", and {len(listed) - MAX_NAMED} more" if len(listed) > MAX_NAMED else ""
             self.notes.append(f"{heading}: {', '.join(listed[:MAX_NAMED])}{more}.")
-
-
-def _required_test(candidate: Candidate) -> tuple[str, object] | None:
-    """Return the request of a trial with its kind of race or of commit. A pass needs one trial of each such pair.
-
-    Other trials give None. They may be missed, for example because a cache has answered the read.
-    """
-    if race := dict(candidate.keys).get("race"):
-        return candidate.request, race
-    if candidate.site and candidate.site.commits:
-        return candidate.request, candidate.site.group
-    return None
-
-
-def _messages_of(target: Target, sample: Sample) -> list[LabelledMessage]:
-    """Return the messages at which a fault can change the result. Work that no trial can see is left out."""
-    answered_ns = sample.answers[0].row.time
-    return [message for message in sample.messages if target.is_async or message.time_ns <= answered_ns]
-
-
-def _unreachable_writes(target: Target, samples: list[Sample], sites: Iterable[Site], client: TrialClient) -> list[str]:
-    """Return a gap for each link on which the request always commits with its ID something that no fault can aim at."""
-    groups = {site.group for site in sites}
-    unreachable = []
-    for sample in samples:
-        # If a late write never has the same label, the request does not even seem to have work in the background.
-        unstable = [message for message in sample.messages if client.kind_of(message) not in target.commits]
-        messages = messages_with_own_id([*_messages_of(target, sample), *unstable])
-        commits = [message for message in messages if message.commits and not message.is_answer]
-        kinds = (client.kind_of(message) for message in commits)
-        unreachable.append(
-            {kind[:2]: kind for kind in kinds if kind._replace(label=asked_label(kind.label)) not in groups}
-        )
-    return [
-        f"No fault can aim at a write of {target.name}, because its label is never the same: {kind}."
-        for link, kind in unreachable[-1].items()
-        if all(link in others for others in unreachable) and link[0] != CLIENTS_NAME
-    ]
-
-
-def _add_outages(plan: list[Candidate], by_target: list[Candidates], client: TrialClient) -> None:
-    """Insert an outage of each server at which a program waits for work. Only such a program can give up for good.
-
-    Some do so only if they are idle, and only at their first reconnection, as in celery#8030. So the outage precedes
-    every trial that breaks such a link. It comes no earlier, because it takes longer than a dozen others.
-    """
-    waiting = {(kind.source, kind.dest) for kind in client.background_kinds}
-    waiting.update((site.message.dest, site.message.source) for each in by_target for site in each.deliveries)
-    for server in sorted({server for _, server in waiting if client.is_server(server)} if by_target else ()):
-        links = [link for link in waiting if link[1] == server]
-        position = next((number for number, each in enumerate(plan) if any(map(each.breaks, links))), len(plan))
-        request = max(by_target, key=lambda each: each.target.is_async)
-        plan.insert(position, request.crash_at_start(server, is_outage=True))
-
-
-def _in_turns(lists: list[list[Candidate]]) -> list[Candidate]:
-    return [candidate for turn in zip_longest(*lists) for candidate in turn if candidate]
-
-
-def _kinds_in_turns(candidates: list[Candidate]) -> list[Candidate]:
-    """Let the kinds of trials take turns, so that a search that is cut short has tried each."""
-    by_kind: defaultdict[str, list[Candidate]] = defaultdict(list)
-    for candidate in dict.fromkeys(candidates):
-        by_kind[candidate.kind].append(candidate)
-    return _in_turns(list(by_kind.values()))

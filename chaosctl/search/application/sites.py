@@ -13,14 +13,22 @@ an ack or a job that names a row by its number.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.trials.client import CLIENTS_NAME, MessageKind, TrialClient
+from chaosctl.runner.trials.walk import Sample, Target
 from chaosctl.services.traffic.labels import asked_label
 
 Messages = list[LabelledMessage]
+
+
+class Link(NamedTuple):
+    """Two services, in the direction of a message or a connection."""
+
+    source: str
+    dest: str
 
 
 class Site(NamedTuple):
@@ -35,6 +43,15 @@ class Site(NamedTuple):
     """Whether the message asks for a lasting change, or confirms one."""
     exchange: tuple[int, int]
     """Its connection and its transaction in the newest sample."""
+
+    @property
+    def link(self) -> Link:
+        return Link(self.message.source, self.message.dest)
+
+    @property
+    def connection(self) -> Link:
+        """From the service that asks to the one that answers, whichever way this message goes."""
+        return Link(self.caller, self.callee)
 
     @property
     def caller(self) -> str:
@@ -55,12 +72,13 @@ class Site(NamedTuple):
         return f"{self.message} #{self.nth}" if self.nth > 1 else str(self.message)
 
 
-def find_sites(samples: Sequence[Messages], client: TrialClient) -> Iterator[Site]:
+def find_sites(target: Target, samples: Sequence[Sample], client: TrialClient) -> Iterator[Site]:
     """Yield a site for each message that all samples have, in the order of the newest sample."""
-    min_counts = _min_counts(samples, client)
-    min_counts_with_id = _min_counts([messages_with_own_id(sample) for sample in samples], client)
-    newest_sample = samples[-1]
-    own_messages = set(messages_with_own_id(newest_sample))
+    by_sample = [_relevant_messages(target, sample) for sample in samples]
+    min_counts = _min_counts(by_sample, client)
+    min_counts_with_id = _min_counts([_messages_with_own_id(messages) for messages in by_sample], client)
+    newest_sample = by_sample[-1]
+    own_messages = set(_messages_with_own_id(newest_sample))
 
     seen_counts: Counter[MessageKind] = Counter()
     for message in newest_sample:
@@ -78,6 +96,35 @@ def find_sites(samples: Sequence[Messages], client: TrialClient) -> Iterator[Sit
             yield Site(kind, seen_counts[kind], requires_id, message.is_answer, message.commits, exchange)
 
 
+def unreachable_writes(target: Target, samples: list[Sample], sites: Iterable[Site], client: TrialClient) -> list[str]:
+    """Return a gap for each link on which the request always commits something that no fault can aim at."""
+    groups = {site.group for site in sites}
+
+    def unreachable_by_link(sample: Sample) -> dict[Link, MessageKind]:
+        # If a late write never has the same label, the request does not even seem to have work in the background.
+        unstable = [message for message in sample.messages if client.kind_of(message) not in target.commits]
+        messages = _messages_with_own_id([*_relevant_messages(target, sample), *unstable])
+        commits = [client.kind_of(message) for message in messages if message.commits and not message.is_answer]
+        return {
+            Link(source, dest): MessageKind(source, dest, label)
+            for source, dest, label in commits
+            if MessageKind(source, dest, asked_label(label)) not in groups
+        }
+
+    *older, newest = map(unreachable_by_link, samples)
+    return [
+        f"No fault can aim at a write of {target.name}, because its label is never the same: {kind}."
+        for link, kind in newest.items()
+        if link.source != CLIENTS_NAME and all(link in others for others in older)
+    ]
+
+
+def _relevant_messages(target: Target, sample: Sample) -> Messages:
+    """Return the messages at which a fault can change the result. Work that no trial can see is left out."""
+    answered_ns = sample.answers[0].row.time
+    return [message for message in sample.messages if target.is_async or message.time_ns <= answered_ns]
+
+
 def _min_counts(samples: Sequence[Messages], client: TrialClient) -> Counter[MessageKind]:
     """Return how many messages of each kind every sample has at least."""
     min_counts = Counter(map(client.kind_of, samples[0]))
@@ -86,7 +133,7 @@ def _min_counts(samples: Sequence[Messages], client: TrialClient) -> Counter[Mes
     return min_counts
 
 
-def messages_with_own_id(sample: Messages) -> Messages:
+def _messages_with_own_id(sample: Messages) -> Messages:
     """Return the messages with the ID of the sampled request. Late work of older requests has other IDs."""
     # `request_ns` is when the request that a message belongs to was sent. The sampled request is the newest one.
     newest_ns = max(message.request_ns or 0 for message in sample)
