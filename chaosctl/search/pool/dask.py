@@ -1,23 +1,24 @@
 """Run jobs on a Dask cluster (`--dask ADDRESS`), with the same interface as the local `Pool`.
 
-The scheduler repeats the jobs of a lost worker. All workers need the same version of chaosctl. A process runs only one
-simulation at a time, so give each worker one thread: `dask worker ADDRESS --nworkers 8 --nthreads 1`.
+Dask's *scheduler* hands each job to a *worker*, and repeats the jobs of a worker that is lost. A search may have
+endless jobs, so we keep only a few per worker submitted, and add more as results come back.
+
+All workers need the same version of chaosctl. A process runs only one simulation at a time, so give each worker one
+thread: `dask worker ADDRESS --nworkers 8 --nthreads 1`.
 """
 
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import closing
 from itertools import islice
 from pathlib import Path
 from threading import Lock
-from typing import Any, Generic, TypeVar
+from typing import Generic
 
 from chaosctl.runner.recording.run_folder import source_digest
-from chaosctl.search.pool.local import JobFailure
+from chaosctl.search.pool.local import JobFailure, JobT, ResultT
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import files_read, using_files
-
-JobT = TypeVar("JobT")
-ResultT = TypeVar("ResultT")
 
 MAX_JOBS_PER_THREAD = 4
 """How many jobs are submitted ahead. A thread then finds its next job without waiting for the network."""
@@ -44,69 +45,73 @@ class DaskPool(Generic[JobT, ResultT]):
         Closing the generator cancels unfinished jobs. Raises BadInput if the cluster cannot be used.
         """
         pending_jobs = iter(jobs)
-        with self._connect() as client:
-            from distributed import as_completed  # noqa: PLC0415 - `_connect` has checked for it.
+        with closing(_Cluster(self._work, self._address, seconds)) as cluster:
+            cluster.top_up(pending_jobs)
+            while finished := cluster.wait():
+                yield from finished
+                cluster.top_up(pending_jobs)
 
-            completed = as_completed(loop=client.loop, timeout=seconds)
-            in_flight: dict[str, JobT] = {}  # By the key of the job's future.
-            while True:
-                for job in islice(pending_jobs, _free_slots(client, len(in_flight))):
-                    # `files_read` holds the user's Python files that this process has loaded, such as own checks.
-                    # With `pure=False`, equal jobs get different keys, so Dask does not merge them.
-                    future = client.submit(_run_exclusively, self._work, job, dict(files_read), pure=False)
-                    in_flight[future.key] = job
-                    completed.add(future)
-                if not in_flight:
-                    return
-                try:
-                    batch = completed.next_batch()
-                except TimeoutError:
-                    return
-                for future in batch:
-                    yield in_flight.pop(future.key), _result_of(future)
 
-    def _connect(self) -> Any:
-        """Return a `distributed.Client` whose workers can run our jobs, or raise BadInput."""
+class _Cluster(Generic[JobT, ResultT]):
+    """A connection to the scheduler, with the jobs that it has not finished."""
+
+    def __init__(self, work: Callable[[JobT], ResultT], address: str, seconds: float | None) -> None:
         try:
-            from distributed import Client  # noqa: PLC0415 - an optional dependency.
+            from distributed import Client, as_completed  # noqa: PLC0415 - an optional dependency.
         except ImportError:
             raise BadInput("--dask: needs Dask: pip install distributed") from None
         try:
-            client = Client(self._address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
+            self._client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
         except (OSError, ValueError) as error:
-            raise BadInput(f"--dask {self._address}: no scheduler answers: {error}") from error
-        if problem := _problem_with_workers(client):
-            client.close()
-            raise BadInput(f"--dask {self._address}: {problem}")
-        return client
+            raise BadInput(f"--dask {address}: no scheduler answers: {error}") from error
+        if problem := self._problem_with_workers():
+            self.close()
+            raise BadInput(f"--dask {address}: {problem}")
 
+        self._work = work
+        self._futures = as_completed(loop=self._client.loop, timeout=seconds)
+        self._unfinished: dict[str, JobT] = {}  # By the key of the job's future.
 
-def _free_slots(client: Any, jobs_in_flight: int) -> int:
-    """Return how many more jobs to submit. Workers may join or leave at any time, so this asks the scheduler."""
-    threads: int = max(1, sum(client.nthreads().values()))  # Without workers, a few jobs wait for one to join.
-    return max(0, MAX_JOBS_PER_THREAD * threads - jobs_in_flight)
+    def top_up(self, jobs: Iterator[JobT]) -> None:
+        """Submit jobs until each thread has enough. Workers may join or leave, so this asks the scheduler each time."""
+        threads = max(1, sum(self._client.nthreads().values()))  # Without workers, a few jobs wait for one to join.
+        missing = max(0, MAX_JOBS_PER_THREAD * threads - len(self._unfinished))
+        for job in islice(jobs, missing):
+            # With `pure=False`, equal jobs get different keys, so Dask does not merge them.
+            future = self._client.submit(_run_exclusively, self._work, job, dict(files_read), pure=False)
+            self._unfinished[future.key] = job
+            self._futures.add(future)
 
+    def wait(self) -> list[tuple[JobT, ResultT | JobFailure]]:
+        """Return at least one job with its result, or none if all have finished or the time is up."""
+        try:
+            futures = self._futures.next_batch() if self._unfinished else []
+        except TimeoutError:
+            return []
+        finished = []
+        for future in futures:
+            error = future.exception()  # The job has raised it, or the scheduler has given up on the job.
+            result = future.result() if error is None else JobFailure(f"{type(error).__name__}: {error}")
+            finished.append((self._unfinished.pop(future.key), result))
+        return finished
 
-def _problem_with_workers(client: Any) -> str | None:
-    """Return why the workers cannot run our jobs, or None if they can."""
-    try:
-        client.wait_for_workers(1, timeout=WORKER_TIMEOUT_S)
-    except TimeoutError:
-        return "the scheduler has no workers. Start some with `dask worker`."
-    # A worker without chaosctl returns an exception in place of the digest, which differs too.
-    for worker, digest in client.run(source_digest, on_error="return").items():
-        if digest != source_digest():
-            return f"{worker} lacks this version of chaosctl. Install the same one."
-    return None
+    def close(self) -> None:
+        self._client.close()
+
+    def _problem_with_workers(self) -> str | None:
+        """Return why the workers cannot run our jobs, or None if they can."""
+        try:
+            self._client.wait_for_workers(1, timeout=WORKER_TIMEOUT_S)
+        except TimeoutError:
+            return "the scheduler has no workers. Start some with `dask worker`."
+        # A worker without chaosctl returns an exception in place of the digest, which differs too.
+        for worker, digest in self._client.run(source_digest, on_error="return").items():
+            if digest != source_digest():
+                return f"{worker} lacks this version of chaosctl. Install the same one."
+        return None
 
 
 def _run_exclusively(work: Callable[[JobT], ResultT], job: JobT, files: dict[Path, bytes]) -> ResultT:
-    """Run a job with the user's Python files. Each job brings them, because a worker may join at any time."""
+    """Run a job on a worker. It brings the user's Python `files` along, because a worker may join at any time."""
     with _SIMULATION_LOCK, using_files(files), converting_errors():
         return work(job)
-
-
-def _result_of(future: Any) -> Any:
-    """Return a job's result, or `JobFailure` if it raised or the scheduler gave up on it."""
-    failure = future.exception()
-    return future.result() if failure is None else JobFailure(f"{type(failure).__name__}: {failure}")
