@@ -21,11 +21,10 @@ from typing import Final, Literal, Protocol
 
 import msgspec
 
-from chaosctl.experiment.latency import ConstantSampler, sampler
-from chaosctl.experiment.model import LinkRule, NetworkTable, is_client
+from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect, HeldMessage
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.faults.network.link import Link, LinkEnds, MessageInTransit, arrival_times
+from chaosctl.faults.network.link import LinkEnds, Links, MessageInTransit
 from chaosctl.support.units import to_ns
 
 TCP_DATA = "tcp"
@@ -36,25 +35,13 @@ DropCause = Literal["loss", "cut", "reset"]
 RESET: Final = "reset"
 """`Delivery.dropped` of a message whose connection must be reset."""
 
-LOSSLESS = {"loss": 0.0, "duplicate": 0.0}
-"""The changes that make a `[network]` table, or one of its rules, deliver each message exactly once."""
-
 
 class Network:
-    """All links of a run, and the active effects on them.
-
-    `table` is the experiment's `[network]` table, and `placement` has the nodes of each role, because a rule for links
-    may name a role.
-    """
+    """All links of a run, and the active effects on them. `table` and `placement` are those of `Links`."""
 
     def __init__(self, table: NetworkTable, placement: Mapping[str, Sequence[str]], random: Random) -> None:
-        self._config = table
-        self._nodes_by_role = {role: frozenset(nodes) for role, nodes in placement.items()}
+        self._links = Links(table, placement)
         self._random = random
-        self._default_latency = sampler(table.latency)
-        self._rule_latencies = [sampler(rule.latency) if rule.latency else None for rule in table.links]
-
-        self._links: dict[tuple[str, str, str], Link] = {}  # By sender, receiver and message type.
         self._rank_factors: dict[LinkEnds, int] = {}  # A random number for each link. See `rank`.
         self._effects: list[Effect] = []
         self._cuts: list[Effect] = []  # A subset of the effects.
@@ -74,8 +61,7 @@ class Network:
         clients.
         """
         self._packet_network = packets
-        rules = [rule if rule.selects_clients else rule.model_copy(update=LOSSLESS) for rule in self._config.links]
-        self._config = self._config.model_copy(update=LOSSLESS | {"links": rules})
+        self._links.make_lossless()
 
     def cut_power(self, node: str) -> None:
         """Count a power cut of a node, and discard the data that its sockets have not sent yet."""
@@ -87,19 +73,15 @@ class Network:
 
     def route(self, message: MessageInTransit, now_ns: int) -> Delivery:
         """Decide whether and when a message that is sent now arrives."""
-        key = (message.source, message.dest, message.type)
-        link = self._links.get(key)
-        if link is None:
-            link = self._links[key] = self._build_link(*key)
-
         if self._effects and message.source != message.dest:  # No fault separates a node from itself.
             effects = [effect for effect in self._effects if effect.selects(message)]
             if effects:
                 return self._apply_effects(message, now_ns, effects)
 
+        link = self._links[message.source, message.dest, message.type]
         if link.fixed_ns is not None:
             return Delivery((now_ns + link.fixed_ns,))
-        times = arrival_times(now_ns, link, self._random)
+        times = link.arrival_times(now_ns, self._random)
         return Delivery(tuple(times)) if times else Delivery((), dropped="loss")
 
     def intercept(self, labelled: LabelledMessage) -> int | None:
@@ -250,7 +232,7 @@ class Network:
         affects only those that it loses.
         """
         link = self._links[message.source, message.dest, message.type]
-        times = arrival_times(now_ns, link, self._random)
+        times = link.arrival_times(now_ns, self._random)
         faults = []
         for effect in effects:
             if not times:
@@ -279,48 +261,6 @@ class Network:
                 callback = effect.on_spent
                 effect.on_spent = None
                 callback()
-
-    # Links, from the rules of the `[network]` table.
-
-    def _build_link(self, source: str, dest: str, message_type: str) -> Link:
-        """Combine the matching link rules. For each property, the last rule that sets it wins.
-
-        A node's messages to itself arrive immediately, unless a rule names that node in both `from` and `to`.
-        """
-        is_loopback = source == dest
-        if is_loopback:
-            link = Link(ConstantSampler(0.0))
-        else:
-            link = Link(self._default_latency, self._config.loss, self._config.duplicate)
-
-        for rule, latency in zip(self._config.links, self._rule_latencies, strict=True):
-            if is_loopback and not rule.source == rule.dest == source:
-                continue
-            if not self._rule_matches(rule, source, dest, message_type):
-                continue
-            if latency is not None:
-                link.latency = latency
-            if rule.loss is not None:
-                link.loss = rule.loss
-            if rule.duplicate is not None:
-                link.duplicate = rule.duplicate
-
-        if isinstance(link.latency, ConstantSampler) and not (link.loss or link.duplicate):
-            link.fixed_ns = to_ns(link.latency.seconds)
-        return link
-
-    def _rule_matches(self, rule: LinkRule, source: str, dest: str, message_type: str) -> bool:
-        return (
-            (rule.message is None or rule.message == message_type)
-            and (rule.source is None or self._name_matches(rule.source, source))
-            and (rule.dest is None or self._name_matches(rule.dest, dest))
-        )
-
-    def _name_matches(self, name: str, end: str) -> bool:
-        """Return whether `name` is the name of this sender or receiver, one of its roles, or "clients" for a client."""
-        if name == "clients":
-            return is_client(end)
-        return name == end or end in self._nodes_by_role.get(name, ())
 
 
 class Delivery(msgspec.Struct, gc=False):

@@ -14,7 +14,7 @@ from chaosctl.experiment.latency import sampler
 from chaosctl.experiment.model import Exponential
 from chaosctl.experiment.values import Range
 from chaosctl.faults.network.effect import Effect
-from chaosctl.faults.network.link import Link, MessageInTransit, arrival_times
+from chaosctl.faults.network.link import Link, MessageInTransit
 from chaosctl.support.units import NS_PER_S
 
 MS = 1_000_000
@@ -37,23 +37,23 @@ def match_all(*_: str) -> bool:
 
 @given(times_ns, probabilities, probabilities, seeds)
 def test_message_is_never_delivered_before_it_was_sent(now: int, loss: float, duplicate: float, seed: int) -> None:
-    assert all(time >= now for time in arrival_times(now, Link(LATENCY, loss, duplicate), Random(seed)))
+    assert all(time >= now for time in Link(LATENCY, loss, duplicate).arrival_times(now, Random(seed)))
 
 
 @given(times_ns, probabilities, seeds)
 def test_link_that_loses_everything_delivers_nothing(now: int, duplicate: float, seed: int) -> None:
-    assert arrival_times(now, Link(LATENCY, loss=1.0, duplicate=duplicate), Random(seed)) == []
+    assert Link(LATENCY, loss=1.0, duplicate=duplicate).arrival_times(now, Random(seed)) == []
 
 
 @given(times_ns, seeds)
 def test_link_that_doubles_everything_delivers_twice(now: int, seed: int) -> None:
-    assert len(arrival_times(now, Link(LATENCY, duplicate=1.0), Random(seed))) == 2
+    assert len(Link(LATENCY, duplicate=1.0).arrival_times(now, Random(seed))) == 2
 
 
 @given(times_ns, probabilities, probabilities, seeds)
 def test_same_seed_gives_the_same_deliveries(now: int, loss: float, duplicate: float, seed: int) -> None:
     link = Link(LATENCY, loss, duplicate)
-    assert arrival_times(now, link, Random(seed)) == arrival_times(now, link, Random(seed))
+    assert link.arrival_times(now, Random(seed)) == link.arrival_times(now, Random(seed))
 
 
 @given(probabilities, probabilities, probabilities, seeds)
