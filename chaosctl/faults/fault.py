@@ -32,6 +32,10 @@ class Fault(FaultTable):
         """Return the trigger that ends the fault, if it has one."""
         return None
 
+    def awaited_messages(self) -> set[str]:
+        """Return the types of the messages that start or end the fault."""
+        return {when.message for when in (self.when, self.ends_at()) if when and when.message is not None}
+
     def aim(self, occurrence: Occurrence, control: Control) -> str | None:
         """Resolve the target and store it in `occurrence`, without changing the system.
 

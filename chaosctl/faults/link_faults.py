@@ -104,7 +104,13 @@ class LinkFault(Fault):
             return "no node was leader"
 
         occurrence.details = self.details()
-        matches = self._aim_by_selector(occurrence, control)
+        matches: MessageFilter | None
+        if self.match is not None:
+            matches = self._aim_by_match(self.match, occurrence, control)
+        elif self.target is not None:
+            matches = self._aim_by_target(self.target, occurrence, control)
+        else:
+            matches = self._aim_by_from_and_to(occurrence, control)
         if matches is None:
             return "its target was empty"
 
@@ -147,13 +153,7 @@ class LinkFault(Fault):
             effect.delay = ConstantSampler(delay_s)
             occurrence.length_ns = to_ns(delay_s)
 
-    def _aim_by_selector(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
-        """Store the targets in `occurrence`, and return a filter for their messages. None means an empty target."""
-        if self.match is not None:
-            return self._aim_by_match(self.match, occurrence, control)
-        if self.target is not None:
-            return self._aim_by_target(self.target, occurrence, control)
-        return self._aim_by_from_and_to(occurrence, control)
+    # Each of these stores the targets in `occurrence`, and returns a filter for their messages, or None without any.
 
     def _aim_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         occurrence.targets = resolve_target(target, control)
@@ -297,9 +297,10 @@ class Reset(LinkFault):
         """Affect the TCP traffic between nodes, or else the labelled messages in it."""
         effect.reset = self.probability
         if self.burst is not None:
+            # If the fault names no label, any message of a client's request counts, and each link has its own burst.
             effect.needs_id = effect.per_link = not effect.selects_by_label
             effect.selects_by_label = True
-            effect.message_id = None
+            effect.message_id = None  # Not only the message that fired the trigger, but all that are like it.
             effect.limit = self.burst
         matches_link = effect.matches
 
@@ -324,7 +325,7 @@ class HalfOpen(LinkFault):
     def impose(self, effect: Effect) -> None:
         effect.forgets = True
         if effect.selects_by_label:
-            effect.reset = 1.0
+            effect.reset = 1.0  # The connection of that message is lost. `forgets` makes the loss silent.
 
 
 class Bandwidth(LinkFault):

@@ -19,6 +19,7 @@ from chaosctl.experiment.validation.faults import MAX_OCCURRENCES
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import Hold
+from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.triggers import Trigger
 from chaosctl.support.units import to_ns
 
@@ -53,8 +54,6 @@ class PlannedFault(msgspec.Struct, eq=False):
     windows: list[Window]
     """The windows that have not opened yet."""
     has_origin_passed: bool = False
-    trigger: Trigger | None = None
-    """Set once its `when` is armed."""
     hold: Hold | None = None
     """If set, the message that fires the trigger waits until this returns, so that other requests can overtake it."""
     active_count: int = 0
@@ -77,6 +76,32 @@ class Window(msgspec.Struct, frozen=True):
 
     Unlike `length_ns`, it counts from when the fault is applied. That is later if the fault must wait for a leader.
     """
+
+
+class ScheduledOccurrence(Occurrence, kw_only=True):
+    """An occurrence together with its place in the schedule."""
+
+    planned: PlannedFault
+    window: Window
+    closes_ns: int | None = None
+    """Run time at which the window closes. None: when the workload ends."""
+    until: Trigger | None = None
+    """The trigger that ends it, armed when it is applied."""
+
+    def open_window(self, now_ns: int) -> None:
+        self.closes_ns = None if self.window.length_ns is None else now_ns + self.window.length_ns
+
+    def end_time_ns(self, start_ns: int) -> int | None:
+        """Return when it must end, or None if no time limits it.
+
+        It may have a length of its own, such as the delay of one message or a crash's `restart_after`. Even so, it
+        never outlasts its window. If a window of 3 s has waited 2 s for a leader, the occurrence gets at most 1 s.
+        """
+        length_ns = self.window.ends_after_ns if self.length_ns is None else self.length_ns
+        if length_ns is None:
+            return self.closes_ns
+        end_ns = start_ns + length_ns
+        return end_ns if self.closes_ns is None else min(end_ns, self.closes_ns)
 
 
 def _plan_fault(fault: Fault, name: str, random: Random, load_ns: int) -> PlannedFault:

@@ -24,11 +24,11 @@ from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.effect import Effect
-from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.labelled import LabelledMessage, SeenLabels
 from chaosctl.faults.nodes import Nodes
-from chaosctl.faults.occurrence import UNNUMBERED, Occurrence
-from chaosctl.faults.plan import PlannedFault, Window, plan_faults
-from chaosctl.faults.triggers import PointPass, SeenLabels, Trigger, TriggerPoint, self_acting_nodes
+from chaosctl.faults.occurrence import UNNUMBERED
+from chaosctl.faults.plan import PlannedFault, ScheduledOccurrence, Window, plan_faults
+from chaosctl.faults.triggers import PointPass, Trigger, TriggerPoint, self_acting_nodes
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -48,17 +48,17 @@ class Schedule:
         self, faults: Sequence[FaultTable], control: Control, record: Callable[[FaultRow], None], load_ns: int
     ) -> None:
         self._faults = cast("Sequence[Fault]", faults)  # The loader has built them from `FAULTS`.
-        self.wanted_types = _awaited_messages(self._faults)
+        self.wanted_types = {name for fault in self._faults for name in fault.awaited_messages()}
         self._control = control
         self._write_row = record
         self._load_ns = load_ns
         self._nodes = Nodes(control)
 
         self._planned: list[PlannedFault] = []
-        self._armed: list[PlannedFault] = []  # Faults whose trigger can still fire.
-        self._left_to_nodes: dict[PointPass, _ScheduledOccurrence] = {}  # Nodes will start these by themselves.
-        self._without_target: list[_ScheduledOccurrence] = []  # Due, but waiting for a target.
-        self._active: dict[int, _ScheduledOccurrence] = {}  # By number, in the order in which they began.
+        self._armed: dict[PlannedFault, Trigger] = {}  # The triggers that can still fire.
+        self._left_to_nodes: dict[PointPass, ScheduledOccurrence] = {}  # Nodes will start these by themselves.
+        self._without_target: list[ScheduledOccurrence] = []  # Due, but waiting for a target.
+        self._active: dict[int, ScheduledOccurrence] = {}  # By number, in the order in which they began.
         self._seen_labels = SeenLabels()
         self._occurrence_numbers = count()
         self._has_load_ended = False
@@ -83,7 +83,7 @@ class Schedule:
         self._planned = [other for other in self._planned if other.occurrence_count or other.fault != fault]
         (planned,) = plan_faults([cast("Fault", fault)], self._control.random, self._load_ns)
         self._planned.append(planned)
-        self.wanted_types |= _awaited_messages([planned.fault])
+        self.wanted_types |= planned.fault.awaited_messages()
         self._schedule(planned, self._control.now_ns())
         return planned
 
@@ -91,8 +91,7 @@ class Schedule:
         """Stop waiting for a fault's trigger or target. If it has not started, `planned.why_not_started` says why."""
         self._without_target = [waiting for waiting in self._without_target if waiting.planned is not planned]
         if planned in self._armed:
-            self._armed.remove(planned)
-            planned.why_not_started = _why_not_fired(planned)
+            planned.why_not_started = self._armed.pop(planned).why_not_fired()
 
     def is_busy(self) -> bool:
         """Return whether a fault is active or waits for its target."""
@@ -137,7 +136,7 @@ class Schedule:
             self._undo(occurrence)
         for planned in self._planned:
             if not planned.occurrence_count:
-                why = _why_not_fired(planned) if planned in self._armed else planned.why_not_started
+                why = self._armed[planned].why_not_fired() if planned in self._armed else planned.why_not_started
                 self._log(planned, next(self._occurrence_numbers), "never", why=why)
         self._armed.clear()
         self._without_target.clear()
@@ -172,22 +171,21 @@ class Schedule:
 
     def _arm(self, planned: PlannedFault) -> None:
         assert planned.fault.when is not None, "only a fault with a trigger is armed"
-        planned.trigger = Trigger(planned.fault.when, self._control)
-        point = planned.trigger.point
-        if point is not None:
+        trigger = Trigger(planned.fault.when, self._control)
+        if point := trigger.point:
             acting_nodes = self_acting_nodes(planned.fault, point, self._control)
             if acting_nodes:
                 self._leave_to_nodes(planned, point, acting_nodes)
                 return
-            self._arm_to_report(point)
-        self._armed.append(planned)
+            point.arm_to_report(self._control)
+        self._armed[planned] = trigger
 
     def _notify_triggers(
         self, fires: Callable[[Trigger], bool], fired_by: str, message: LabelledMessage | None = None
     ) -> None:
         """Evaluate all triggers before acting on any, so that one event cannot both start and end a fault."""
         to_end = [active for active in self._active.values() if active.until is not None and fires(active.until)]
-        to_start = [planned for planned in self._armed if planned.trigger is not None and fires(planned.trigger)]
+        to_start = [planned for planned, trigger in self._armed.items() if fires(trigger)]
         for occurrence in to_end:
             self._end(occurrence)
         for planned in to_start:
@@ -205,7 +203,7 @@ class Schedule:
         window = planned.windows.pop(0)
         repeats_by_timer = planned.fault.every is not None
         if repeats_by_timer or not planned.windows:
-            self._armed.remove(planned)
+            del self._armed[planned]
         if repeats_by_timer:
             self._schedule_window(planned, self._control.now_ns())
         if message is not None and planned.hold is not None:
@@ -216,14 +214,13 @@ class Schedule:
         self, planned: PlannedFault, window: Window, fired_by: str | None = None, message: LabelledMessage | None = None
     ) -> None:
         """Apply the fault now, or let it wait for a target until the window closes."""
-        occurrence = _ScheduledOccurrence(
-            planned=planned, window=window, closes_ns=self._closing_time_ns(window), fired_by=fired_by, message=message
-        )
+        occurrence = ScheduledOccurrence(planned=planned, window=window, fired_by=fired_by, message=message)
+        occurrence.open_window(self._control.now_ns())
         self._apply_or_wait(occurrence)
         if occurrence in self._without_target and occurrence.closes_ns is not None:
             self._call_during_load(occurrence.closes_ns, lambda: self._close_window(occurrence))
 
-    def _apply_or_wait(self, occurrence: _ScheduledOccurrence) -> None:
+    def _apply_or_wait(self, occurrence: ScheduledOccurrence) -> None:
         why_no_target = occurrence.planned.fault.aim(occurrence, self._control)
         if why_no_target is not None:
             occurrence.planned.why_not_started = why_no_target
@@ -234,7 +231,7 @@ class Schedule:
             self._without_target.remove(occurrence)
         self._apply(occurrence)
 
-    def _close_window(self, occurrence: _ScheduledOccurrence) -> None:
+    def _close_window(self, occurrence: ScheduledOccurrence) -> None:
         """Give up a window in which there was no target."""
         if occurrence in self._without_target:
             self._without_target.remove(occurrence)
@@ -243,7 +240,7 @@ class Schedule:
 
     # Applying and ending occurrences.
 
-    def _apply(self, occurrence: _ScheduledOccurrence) -> None:
+    def _apply(self, occurrence: ScheduledOccurrence) -> None:
         """Log an occurrence, apply it, and schedule its end."""
         planned = occurrence.planned
         fault = planned.fault
@@ -271,7 +268,7 @@ class Schedule:
         else:
             self._schedule_end(occurrence)
 
-    def _add_effect(self, effect: Effect, occurrence: _ScheduledOccurrence) -> None:
+    def _add_effect(self, effect: Effect, occurrence: ScheduledOccurrence) -> None:
         """Put an occurrence's effect on the network. If it hits only a few messages, it ends after the last one."""
 
         def end_soon() -> None:  # Not at once: the network is still routing that last message.
@@ -281,25 +278,25 @@ class Schedule:
         effect.on_spent = end_soon
         self._control.add_effect(effect)
 
-    def _schedule_end(self, occurrence: _ScheduledOccurrence) -> None:
+    def _schedule_end(self, occurrence: ScheduledOccurrence) -> None:
         """End an occurrence at its `until` trigger or when its time is up, whichever comes first."""
         until = occurrence.planned.fault.ends_at()
         if until is not None:
             occurrence.until = Trigger(until, self._control)
             if occurrence.until.point is not None:
-                self._arm_to_report(occurrence.until.point)
-        end_ns = self._end_time_ns(occurrence)
+                occurrence.until.point.arm_to_report(self._control)
+        end_ns = occurrence.end_time_ns(self._control.now_ns())
         if end_ns is not None:
             self._control.call_at(end_ns, partial(self._end, occurrence))
 
-    def _end(self, occurrence: _ScheduledOccurrence) -> None:
+    def _end(self, occurrence: ScheduledOccurrence) -> None:
         """Undo an occurrence if it is still active, and schedule the faults that follow it."""
         if occurrence.number in self._active:
             self._undo(occurrence)
             if not self._has_load_ended:
                 self._schedule_followers(occurrence.planned)
 
-    def _undo(self, occurrence: _ScheduledOccurrence) -> None:
+    def _undo(self, occurrence: ScheduledOccurrence) -> None:
         del self._active[occurrence.number]
         occurrence.planned.fault.undo(occurrence, self._nodes)
         if occurrence.effect is not None:
@@ -326,23 +323,6 @@ class Schedule:
     def _waits_for_target(self, planned: PlannedFault) -> bool:
         return any(occurrence.planned is planned for occurrence in self._without_target)
 
-    def _closing_time_ns(self, window: Window) -> int | None:
-        return None if window.length_ns is None else self._control.now_ns() + window.length_ns
-
-    def _end_time_ns(self, occurrence: _ScheduledOccurrence) -> int | None:
-        """Return when an occurrence that starts now must end, or None if no time limits it.
-
-        It may have a length of its own, such as the delay of one message or a crash's `restart_after`. Even so, it
-        never outlasts its window. If a window of 3 s has waited 2 s for a leader, the occurrence gets at most 1 s.
-        """
-        length_ns = occurrence.length_ns
-        if length_ns is None:
-            length_ns = occurrence.window.ends_after_ns
-        if length_ns is None:
-            return occurrence.closes_ns
-        end_ns = self._control.now_ns() + length_ns
-        return end_ns if occurrence.closes_ns is None else min(end_ns, occurrence.closes_ns)
-
     def _call_during_load(self, time_ns: int, action: Callable[[], object]) -> None:
         """Run an action at `time_ns`, or now if that has passed. Skip it if the workload ends first."""
 
@@ -361,12 +341,7 @@ class Schedule:
         kind = planned.fault.kind
         self._write_row(FaultRow(time=time_ns, occurrence=number, name=planned.name, kind=kind, phase=phase, **fields))
 
-    # Named points, which nodes report, or at which they crash or stall by themselves.
-
-    def _arm_to_report(self, point: TriggerPoint) -> None:
-        """Make the nodes report a point. They pass an unarmed one in silence."""
-        for node in point.nodes(self._control):
-            self._control.arm(node, ArmedPoint(point.name, point.nth, "report"))
+    # Named points at which nodes crash or stall by themselves.
 
     def _leave_to_nodes(self, planned: PlannedFault, point: TriggerPoint, nodes: list[str]) -> None:
         """Hand all windows of a fault over to the nodes."""
@@ -390,7 +365,7 @@ class Schedule:
             while point.name == EVERY_POINT and PointPass(node, point.name, nth) in self._left_to_nodes:
                 nth += 1  # Another occurrence has taken this pass.
             number = next(self._occurrence_numbers)
-            occurrence = _ScheduledOccurrence(planned=planned, window=window, fired_by=node, number=number)
+            occurrence = ScheduledOccurrence(planned=planned, window=window, fired_by=node, number=number)
             self._left_to_nodes[PointPass(node, point.name, nth)] = occurrence
 
             stall_ns = (window.length_ns or 0) if action == "stall" else 0
@@ -400,9 +375,9 @@ class Schedule:
             self._log(planned, number, "armed", targets=[node], details=details)
             self._control.arm(node, ArmedPoint(point.name, nth, action, stall=stall_ns / NS_PER_S))
 
-    def _adopt_occurrence(self, occurrence: _ScheduledOccurrence, node: str) -> None:
+    def _adopt_occurrence(self, occurrence: ScheduledOccurrence, node: str) -> None:
         """Log a crash or stall that a node has started by itself, and schedule its end."""
-        occurrence.closes_ns = self._closing_time_ns(occurrence.window)
+        occurrence.open_window(self._control.now_ns())
         # `aim` fills in the details for the log. The target can only be this node, whatever `aim` chooses.
         occurrence.planned.fault.aim(occurrence, self._control)
         occurrence.targets = [node]
@@ -412,25 +387,3 @@ class Schedule:
         # reach one before it reads that message. `end_load` has already run, so we must end this occurrence here.
         if self._has_load_ended:
             self._control.call_at(self._control.now_ns() + LATE_RESTART_NS, lambda: self._end(occurrence))
-
-
-class _ScheduledOccurrence(Occurrence, kw_only=True):
-    """An occurrence together with its place in the schedule."""
-
-    planned: PlannedFault
-    window: Window
-    closes_ns: int | None = None
-    """Run time at which the window closes. None: when the workload ends."""
-    until: Trigger | None = None
-    """The trigger that ends it, armed when it is applied."""
-
-
-def _why_not_fired(planned: PlannedFault) -> str:
-    assert planned.trigger is not None, "an armed fault has a trigger"
-    return planned.trigger.why_not_fired()
-
-
-def _awaited_messages(faults: Sequence[Fault]) -> set[str]:
-    """Return the types of the messages that start or end any of these faults."""
-    triggers = [when for fault in faults for when in (fault.when, fault.ends_at()) if when is not None]
-    return {when.message for when in triggers if when.message is not None}

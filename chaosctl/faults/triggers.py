@@ -17,7 +17,6 @@ runner would come too late, so the runner *arms* the point in advance and the no
 That works only if the node is known in advance. Otherwise the node reports the point, and the fault starts then.
 """
 
-import difflib
 from collections import Counter
 from typing import NamedTuple
 
@@ -26,13 +25,11 @@ from chaosctl.experiment.model import When
 from chaosctl.experiment.validation.faults import POINT_SYNTAX
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.network.labelled import LabelledMessage, has_label
+from chaosctl.faults.network.labelled import LabelledMessage, SeenLabels, has_label
 from chaosctl.faults.network.link import LinkEnds
 from chaosctl.faults.targets import asks_for_leader, name_matcher, resolve_target, sort_nodes
+from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
-
-MAX_REMEMBERED_LABELS = 1000
-MAX_SUGGESTED_LABELS = 3
 
 
 class Trigger:
@@ -49,24 +46,15 @@ class Trigger:
         self._is_node = self.point.is_node if self.point else name_matcher(when.node, control)
         self._is_per_link = when.source is not None and when.dest is not None
 
-        self._match_count = 0
-        self._matches_per_link: Counter[LinkEnds] = Counter()
-        # With `with_id`, a client's request is identified by the time at which it was sent. Otherwise the key is None.
-        self._matches_per_request: Counter[int | None] = Counter()
+        # By link, or by the time at which a client's request was sent. The key None is the count that all share.
+        self._match_counts: Counter[LinkEnds | int | None] = Counter()
         self._seen_labels = SeenLabels()  # Of all messages between `from` and `to`.
 
     def saw_message(self, source: str, dest: str, message_type: str) -> bool:
         """Count a sent message if it matches, and return whether the trigger fires."""
         if message_type != self.when.message or not self._is_source(source) or not self._is_dest(dest):
             return False
-        if self._skips_by_chance():
-            return False
-
-        self._match_count += 1
-        if not self._is_per_link:
-            return self._match_count >= self.when.nth
-        self._matches_per_link[source, dest] += 1
-        return self._matches_per_link[source, dest] >= self.when.nth
+        return self._count((source, dest) if self._is_per_link else None)
 
     def saw_labelled(self, message: LabelledMessage) -> bool:
         """Count a message of an application if it matches, and return whether the trigger fires."""
@@ -79,23 +67,11 @@ class Trigger:
         is_of_new_request = message.request_ns is not None and message.request_ns >= self._armed_ns
         if self.when.with_id and not is_of_new_request:
             return False
-        if self._skips_by_chance():
-            return False
-
-        self._match_count += 1
-        request = message.request_ns if self.when.with_id else None
-        self._matches_per_request[request] += 1
-        return self._matches_per_request[request] >= self.when.nth
+        return self._count(message.request_ns if self.when.with_id else None)
 
     def saw_event(self, event: EventRow) -> bool:
         """Count an event if it matches, and return whether the trigger fires."""
-        if event.event != self.when.event or not self._is_node(event.node):
-            return False
-        if self._skips_by_chance():
-            return False
-
-        self._match_count += 1
-        return self._match_count >= self.when.nth
+        return event.event == self.when.event and self._is_node(event.node) and self._count(None)
 
     def saw_point(self, node: str, name: str, nth: int) -> bool:
         """Return whether the trigger fires. For points, the node does the counting and supplies `nth`."""
@@ -104,14 +80,13 @@ class Trigger:
         if not self._is_node(node) or self._skips_by_chance():
             return False
 
-        self._match_count += 1
+        self._match_counts[None] += 1
         return True
 
     def why_not_fired(self) -> str:
         """Explain why the trigger has not fired, for the report."""
         # If each link or request has its own count, report the one that came closest to `nth`.
-        own_counts = [*self._matches_per_link.values(), *self._matches_per_request.values()]
-        best_count = max(own_counts, default=self._match_count)
+        best_count = max(self._match_counts.values(), default=0)
         matches = f"only {best_count}" if best_count else "none"
         reason = f"it waits for {self._describe_wanted()}, but {matches} matched"
         hint = self._seen_labels.hint(self.when.message)
@@ -137,30 +112,16 @@ class Trigger:
             wanted += " with the ID of a request"
         return wanted
 
+    def _count(self, key: LinkEnds | int | None) -> bool:
+        """Count a match unless chance skips it, and return whether the trigger fires."""
+        if self._skips_by_chance():
+            return False
+        self._match_counts[key] += 1
+        return self._match_counts[key] >= self.when.nth
+
     def _skips_by_chance(self) -> bool:
         """Draw whether to ignore a match."""
         return self.when.probability < 1 and self._random.random() >= self.when.probability
-
-
-class SeenLabels:
-    """The labels of an application's messages. No file declares them, so only a run shows that one is misspelt."""
-
-    def __init__(self) -> None:
-        self._labels: set[str] = set()
-
-    def add(self, label: str) -> None:
-        if len(self._labels) < MAX_REMEMBERED_LABELS:
-            self._labels.add(label)
-
-    def hint(self, wanted: str | None) -> str:
-        """Suggest the labels that are most like `wanted`, in a sentence without a full stop.
-
-        Returns "" if there is nothing to suggest, because `wanted` has been seen or no label has.
-        """
-        if not wanted or not self._labels or wanted in self._labels:
-            return ""
-        nearest = difflib.get_close_matches(wanted, self._labels, MAX_SUGGESTED_LABELS, cutoff=0)
-        return "The nearest labels were " + ", ".join(f'"{label}"' for label in nearest)
 
 
 class TriggerPoint:
@@ -183,6 +144,11 @@ class TriggerPoint:
             return [node for node in control.nodes if self.is_node(node)]
         role = self.name.partition(".")[0]
         return sort_nodes(control.placement.get(role, control.nodes), control)
+
+    def arm_to_report(self, control: Control) -> None:
+        """Make the nodes report this point. They pass an unarmed one in silence."""
+        for node in self.nodes(control):
+            control.arm(node, ArmedPoint(self.name, self.nth, "report"))
 
 
 class PointPass(NamedTuple):

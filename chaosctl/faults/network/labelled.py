@@ -8,6 +8,7 @@ sends an INSERT, and then a message with the label "COMMIT (INSERT orders)". Onl
 client's request. The COMMIT belongs to the same exchange, so it has that ID in its `ids` too.
 """
 
+import difflib
 import re
 from collections.abc import Awaitable, Callable
 
@@ -15,6 +16,9 @@ import msgspec
 
 LABEL_WORD = r"[^ :/.,(){}]+"
 """A part of a label between its separators."""
+
+MAX_REMEMBERED_LABELS = 1000
+MAX_SUGGESTED_LABELS = 3
 
 Hold = Callable[[], Awaitable[None]]
 """Returns when a message may be delivered."""
@@ -51,6 +55,27 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
 
     The proxy awaits it after any delay. It has no effect on the messages of clients, which do not pass the proxy.
     """
+
+
+class SeenLabels:
+    """The labels of an application's messages. No file declares them, so only a run shows that one is misspelt."""
+
+    def __init__(self) -> None:
+        self._labels: set[str] = set()
+
+    def add(self, label: str) -> None:
+        if len(self._labels) < MAX_REMEMBERED_LABELS:
+            self._labels.add(label)
+
+    def hint(self, wanted: str | None) -> str:
+        """Suggest the labels that are most like `wanted`, in a sentence without a full stop.
+
+        Returns "" if there is nothing to suggest, because `wanted` has been seen or no label has.
+        """
+        if not wanted or not self._labels or wanted in self._labels:
+            return ""
+        nearest = difflib.get_close_matches(wanted, self._labels, MAX_SUGGESTED_LABELS, cutoff=0)
+        return "The nearest labels were " + ", ".join(f'"{label}"' for label in nearest)
 
 
 def has_label(label: str, wanted: str) -> bool:
