@@ -45,7 +45,6 @@ SEEDS = range(20)
 SCREENING_SEEDS = range(5)
 """The seeds that a comparison runs first. The others follow only if something looks worse."""
 
-
 EPSILON = 1e-9
 """Keeps a rounding error from pushing a change beyond the tolerance."""
 
@@ -83,6 +82,14 @@ class Baseline(msgspec.Struct, kw_only=True):
     metrics: dict[str, list[float | None]]
     """For each `MetricKey` as text, the value of each seed. None where a seed has no value."""
 
+    def sample(self, name: str, seed_count: int) -> Sample:
+        """Return the values of a metric in the first seeds."""
+        values = self.metrics.get(name, [])[:seed_count]
+        return {seed: value for seed, value in enumerate(values) if value is not None}
+
+    def seeds_with_lower_bound(self, name: str, seeds: Iterable[int]) -> set[int]:
+        return {seed for seed in seeds if name in self.seeds[seed].lower_bounds}
+
 
 # Measuring.
 
@@ -96,15 +103,15 @@ def create(experiment: Experiment, workers: int) -> Baseline:
     # `highlight` is for reports, but it also makes a run measure the user's own metrics. Only those stay in it.
     experiment = experiment.model_copy(update={"description": "", "highlight": experiment.own_metrics, "seed": None})
     experiment.code.activate()
-    baseline = measure(dump(experiment), workers)
-    return replace(baseline, experiment=dump(experiment.with_code(UserCode())))
+    results = _simulate(dump(experiment), SEEDS, workers)
+    return from_results(dump(experiment.with_code(UserCode())), results)
 
 
-def measure(experiment_toml: str, workers: int, seeds: range = SEEDS) -> Baseline:
-    """Simulate an experiment, given as TOML, and return its results as a baseline."""
+def _simulate(experiment_toml: str, seeds: range, workers: int) -> list[SeedResult | JobFailure]:
+    """Return the result of each seed, in order."""
     jobs = [SeedJob(experiment_toml, seed) for seed in seeds]
     results = dict(Pool(run_seed, workers=workers).run(jobs))
-    return from_results(experiment_toml, [results[job] for job in jobs])
+    return [results[job] for job in jobs]
 
 
 def from_results(experiment_toml: str, results: Sequence[SeedResult | JobFailure]) -> Baseline:
@@ -247,22 +254,11 @@ def compare_with(before: Baseline, current_experiment: Experiment, file: str, wo
 
 def _measure_again(before: Baseline, tolerance: float | None, workers: int) -> Baseline:
     """Run the screening seeds of a baseline, and its other seeds too if anything looks worse."""
-    screening = measure(before.experiment, workers, SCREENING_SEEDS)
-    differences = find_changes(before, screening, tolerance, require_significance=False)
-    if not any(change.is_worse for change in differences):
-        return screening
-    other_seeds = SEEDS[len(SCREENING_SEEDS) : len(before.seeds)]
-    return _concatenate(screening, measure(before.experiment, workers, other_seeds))
-
-
-def _concatenate(first: Baseline, more: Baseline) -> Baseline:
-    """Append the seeds of `more` to those of `first`."""
-    metrics = {}
-    for name in first.metrics | more.metrics:
-        earlier = first.metrics.get(name, [None] * len(first.seeds))
-        later = more.metrics.get(name, [None] * len(more.seeds))
-        metrics[name] = earlier + later
-    return replace(first, seeds=first.seeds + more.seeds, metrics=metrics)
+    results = _simulate(before.experiment, SCREENING_SEEDS, workers)
+    differences = find_changes(before, from_results(before.experiment, results), tolerance, require_significance=False)
+    if any(change.is_worse for change in differences):
+        results += _simulate(before.experiment, SEEDS[len(SCREENING_SEEDS) : len(before.seeds)], workers)
+    return from_results(before.experiment, results)
 
 
 def _changed_keys(before: Any, now: Any, path: KeyPath) -> Iterator[KeyPath]:
@@ -340,8 +336,8 @@ def _is_verdict_worse(old: SeedVerdict, new: SeedVerdict, *, is_trend_significan
 def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> BaselineChange | None:
     """Return how a metric changed, or None if every seed has the same value as before."""
     metric, phase, slices = MetricKey.parse(name)
-    old = _values_by_seed(name, before, len(now.seeds))
-    new = _values_by_seed(name, now, len(now.seeds))
+    old = before.sample(name, len(now.seeds))
+    new = now.sample(name, len(now.seeds))
     if old == new:
         return None
     change = BaselineChange(
@@ -368,7 +364,8 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
     change = _rate_change(change, old, new, tolerance, alpha)
     if change.is_worse or load_metric(metric).better == "higher":
         return change
-    return _rate_lower_bounds(change, _bounded_seeds(name, before, new), _bounded_seeds(name, now, new), alpha)
+    old_bounds, new_bounds = before.seeds_with_lower_bound(name, new), now.seeds_with_lower_bound(name, new)
+    return _rate_lower_bounds(change, old_bounds, new_bounds, alpha)
 
 
 def _rate_lower_bounds(change: BaselineChange, old: set[int], new: set[int], alpha: float) -> BaselineChange:
@@ -383,10 +380,6 @@ def _rate_lower_bounds(change: BaselineChange, old: set[int], new: set[int], alp
     why = f"only a lower bound in {len(new)} {plural(len(new), 'seed')}, and in {len(old)} before"
     seed = min(new - old or new)
     return replace(change, is_worse=is_worse, why=why, seed=seed, seed_before=None, seed_now=None, spread=None)
-
-
-def _bounded_seeds(name: str, baseline: Baseline, seeds: Iterable[int]) -> set[int]:
-    return {seed for seed in seeds if name in baseline.seeds[seed].lower_bounds}
 
 
 def _rate_change(change: BaselineChange, old: Sample, new: Sample, tolerance: float, alpha: float) -> BaselineChange:
@@ -413,8 +406,3 @@ def _relative_size(change: BaselineChange) -> float:
     if not change.before or change.now is None:
         return math.inf
     return abs(change.now - change.before) / abs(change.before)
-
-
-def _values_by_seed(name: str, baseline: Baseline, seed_count: int) -> Sample:
-    values = baseline.metrics.get(name, [])[:seed_count]
-    return {seed: value for seed, value in enumerate(values) if value is not None}

@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from pathlib import Path
 from sys import intern
 
@@ -21,12 +22,15 @@ from chaosctl.analysis.history.files.measurements import MetricKey, RunMetrics
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.verdict.decide import judge
+from chaosctl.experiment.load import load
+from chaosctl.experiment.model import Experiment
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.search.pool.local import JobFailure
-from chaosctl.search.swarm import draw_experiment, load_cached
+from chaosctl.search.swarm import draw_experiment
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 
@@ -118,7 +122,7 @@ def record_seed(job: SeedJob, results_folder: Path) -> RunResult:
 
 def plan_of(job: SeedJob) -> Plan:
     """Return the plan of a job. Raises BadInput if its experiment is invalid."""
-    experiment = load_cached(job.experiment_toml)
+    experiment = _load(job.experiment_toml)
     if job.swarm:
         experiment = draw_experiment(experiment, job.seed)
     return make_plan(experiment, job.seed)
@@ -132,6 +136,11 @@ def flatten_metrics(metrics: RunMetrics) -> dict[str, float]:
 def lower_bounds_of(metrics: RunMetrics) -> tuple[str, ...]:
     """Return the keys of `flatten_metrics` whose number is only a lower bound."""
     return tuple(key for key, _number, is_lower_bound in _keyed_numbers(metrics) if is_lower_bound)
+
+
+@lru_cache(maxsize=64)
+def _load(experiment_toml: str) -> Experiment:
+    return load(experiment_toml, catalogue())
 
 
 def _keyed_numbers(metrics: RunMetrics) -> Iterator[tuple[str, float, bool]]:

@@ -43,12 +43,6 @@ def draw_experiment(experiment: Experiment, seed: int) -> Experiment:
     return experiment.model_copy(update={"faults": faults, "expect": expect, "stepwise": False})
 
 
-@lru_cache(maxsize=64)
-def load_cached(text: str, overrides: tuple[str, ...] = ()) -> Experiment:
-    """Return an experiment from its text. A search needs the same ones again for each seed."""
-    return load(text, catalogue(), overrides=overrides)
-
-
 def _with_drawn_values(experiment: Experiment, seed: int) -> Experiment:
     """Return the experiment with one value for each key that [swarm] lists.
 
@@ -59,14 +53,19 @@ def _with_drawn_values(experiment: Experiment, seed: int) -> Experiment:
     choices = [f"{key}={toml_text(random.choice(values))}" for key, values in experiment.swarm.items()]
     text = dump(experiment.model_copy(update={"swarm": {}}))
     with suppress(BadInput):
-        return load_cached(text, tuple(choices))
+        return _load(text, tuple(choices))
 
     compatible: tuple[str, ...] = ()
     for choice in choices:
         with suppress(BadInput):
-            load_cached(text, (*compatible, choice))
+            _load(text, (*compatible, choice))
             compatible = (*compatible, choice)
-    return load_cached(text, compatible)
+    return _load(text, compatible)
+
+
+@lru_cache(maxsize=64)  # Many seeds draw the same choices.
+def _load(text: str, choices: tuple[str, ...]) -> Experiment:
+    return load(text, catalogue(), overrides=choices)
 
 
 # All faults with a random target may hit the same node.

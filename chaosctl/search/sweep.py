@@ -89,6 +89,21 @@ class Sweep:
     wall_s: float = 0.0
     is_interrupted: bool = False
 
+    def add(self, seed: int, result: SeedResult | JobFailure) -> None:
+        """Add the result of a seed. Raises RunError if most seeds crash their worker."""
+        if _is_failure(result):
+            self.failure_count += 1
+        if isinstance(result, SeedResult):
+            self.simulated_s += result.simulated_s
+            self.results.append(result)
+            return
+
+        self.job_failures[seed] = result.reason
+        crash_count = len(self.job_failures)
+        if crash_count >= max(MAX_WORKER_CRASHES, len(self.results)):
+            crashes = f"{crash_count} seeds ended their worker process, such as seed {seed}"
+            raise RunError(f"{self.experiment.name}: {crashes}: {result.reason}")
+
     def with_verdict(self, *verdicts: str) -> list[SeedResult]:
         """Return the results with one of these verdicts, by seed."""
         return sorted((result for result in self.results if result.verdict in verdicts), key=lambda result: result.seed)
@@ -96,7 +111,7 @@ class Sweep:
     @property
     def has_failed(self) -> bool:
         """Whether any seed failed, had a run error, or crashed its worker."""
-        return bool(self.job_failures) or any(map(is_failure, self.results))
+        return bool(self.job_failures) or any(map(_is_failure, self.results))
 
     @property
     def suspected_seeds(self) -> list[int]:
@@ -186,32 +201,25 @@ class Sweep:
 
 
 class SeedsLog:
-    """The log of one sweep below `results`. Call `resume` before `append`. Both raise RunError if writing fails.
+    """The log of one sweep below `results`. It raises RunError if writing fails.
 
-    A sweep runs one experiment with many seeds. Each line has one `SeedResult`, after a digest of everything else that
-    it depends on: the experiment, chaosctl's code, and whether each seed draws its own faults (`swarm`). A sweep
-    resumes only the lines with its own digest. A header would not do, because parallel sweeps of two variants append to
-    the same file.
+    Each line has one `SeedResult`, after a digest of everything else that it depends on: the experiment, chaosctl's
+    code, and whether each seed draws its own faults (`swarm`). A sweep resumes only the lines with its own digest.
+    A header would not do, because parallel sweeps of two variants append to the same file.
     """
 
-    def __init__(self, results: Path, experiment_name: str, experiment_toml: str, *, swarm: bool) -> None:
-        self.folder = safe_join(results, safe_name(experiment_name), "sweep")
-        self._path = safe_join(self.folder, SEEDS_FILE)
-        self._digest = sha256(msgspec.json.encode([source_digest(), swarm, experiment_toml])).hexdigest()[:16]
+    def __init__(self, results: Path, experiment: Experiment, *, swarm: bool) -> None:
+        self._path = safe_join(results, safe_name(experiment.name), "sweep", SEEDS_FILE)
+        self._digest = sha256(msgspec.json.encode([source_digest(), swarm, dump(experiment)])).hexdigest()[:16]
+        self.earlier_results = self._intact_results()
 
-    def resume(self) -> list[SeedResult]:
-        """Return the results of an earlier sweep, and rewrite the file with only those.
-
-        A sweep that was killed may have left half a line, which would spoil the next line that we append. The rewrite
-        drops such lines, and their seeds run again.
-        """
-        results = self._intact_results()
+        # A sweep that was killed may have left half a line, which would spoil the next line that we append.
+        # The rewrite drops such lines, and their seeds run again.
         try:
-            self.folder.mkdir(parents=True, exist_ok=True)
+            self._path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise cannot_write(self._path, error) from error
-        write_text(self._path, b"".join(map(self._line, results)).decode())
-        return results
+        write_text(self._path, b"".join(map(self._line, self.earlier_results)).decode())
 
     def append(self, result: SeedResult) -> None:
         try:
@@ -251,10 +259,10 @@ def sweep(
 
     Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
-    log = SeedsLog(results_folder, experiment.name, dump(experiment), swarm=options.swarm)
+    log = SeedsLog(results_folder, experiment, swarm=options.swarm)
     # The log's digest does not cover a real system. The user may have changed the program since its seeds passed.
     is_simulated = subject_of(experiment).default_runtime == "simulation"
-    resumed = [result for result in log.resume() if is_simulated and options.includes(result.seed)]
+    resumed = [result for result in log.earlier_results if is_simulated and options.includes(result.seed)]
     state = Sweep(experiment, options, results=resumed, resumed_count=len(resumed))
     if options.until_fail and state.has_failed:
         return state
@@ -265,9 +273,11 @@ def sweep(
         with closing(workers.run(jobs, options.seconds)) as finished_jobs:
             for job, result in finished_jobs:
                 state.wall_s = time.perf_counter() - started
-                _record_result(state, log, job, result)
+                state.add(job.seed, result)  # Before logging, so that Ctrl-C cannot hide a logged result.
+                if isinstance(result, SeedResult):
+                    log.append(result)
                 progress(state)
-                if options.until_fail and is_failure(result):
+                if options.until_fail and _is_failure(result):
                     break
     except KeyboardInterrupt:
         state.is_interrupted = True
@@ -293,11 +303,6 @@ def keep_worst(state: Sweep, results_folder: Path) -> Path | None:
     return _find_or_record_run(state, worst, results_folder)
 
 
-def is_failure(result: SeedResult | JobFailure) -> bool:
-    """Return whether a seed failed, had a run error, or crashed its worker."""
-    return isinstance(result, JobFailure) or result.verdict in ("fail", RUN_ERROR_VERDICT)
-
-
 def seed_jobs(
     experiment: Experiment, options: SweepOptions, finished_seeds: Set[int] = frozenset()
 ) -> Iterator[SeedJob]:
@@ -311,21 +316,9 @@ def seed_jobs(
             yield SeedJob(experiment_toml, seed, options.swarm)
 
 
-def _record_result(state: Sweep, log: "SeedsLog", job: SeedJob, result: SeedResult | JobFailure) -> None:
-    """Add a result to the sweep and its log. Raises RunError if most seeds crash their worker."""
-    if is_failure(result):
-        state.failure_count += 1
-    if isinstance(result, SeedResult):
-        state.simulated_s += result.simulated_s
-        state.results.append(result)  # Before logging, so that Ctrl-C cannot hide a logged result.
-        log.append(result)
-        return
-
-    state.job_failures[job.seed] = result.reason
-    crash_count = len(state.job_failures)
-    if crash_count >= MAX_WORKER_CRASHES and crash_count >= len(state.results):
-        crashes = f"{crash_count} seeds ended their worker process, such as seed {job.seed}"
-        raise RunError(f"{state.experiment.name}: {crashes}: {result.reason}")
+def _is_failure(result: SeedResult | JobFailure) -> bool:
+    """Return whether a seed failed, had a run error, or crashed its worker."""
+    return isinstance(result, JobFailure) or result.verdict in ("fail", RUN_ERROR_VERDICT)
 
 
 def _find_or_record_run(state: Sweep, result: SeedResult, results_folder: Path) -> Path:

@@ -151,18 +151,13 @@ class Comparison:
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
 
-        reproduced_failures = set()
-        for column in self.columns:
-            if column.expected_failure is not None and column.as_sweep().exit_code == ExitCode.PASSED:
-                reproduced_failures.add(column.expected_failure)
+        codes = {column: column.as_sweep().exit_code for column in self.columns}
+        reproduced = {column.expected_failure for column, code in codes.items() if code == ExitCode.PASSED} - {None}
 
-        codes = []
-        for column in self.columns:
-            code = column.as_sweep().exit_code
-            shows_remedy = code == ExitCode.REGRESSED and column.expected_failure in reproduced_failures
-            if not shows_remedy:
-                codes.append(code)
-        return ExitCode.worst(codes)
+        def shows_remedy(column: Column) -> bool:
+            return codes[column] == ExitCode.REGRESSED and column.expected_failure in reproduced
+
+        return ExitCode.worst([code for column, code in codes.items() if not shows_remedy(column)])
 
     def start_over(self, slowdown: float) -> None:
         """Discard the results so far, which cannot be compared with those at the new slowdown."""

@@ -26,7 +26,6 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.node.seeds import random_stream
 from chaosctl.search.explore.schedule_job import (
-    ReachedSite,
     ScheduleJob,
     ScheduleResult,
     load_with_durations,
@@ -37,6 +36,7 @@ from chaosctl.search.explore.schedules import (
     PlacedFault,
     Schedule,
     describe_schedule,
+    faults_after,
     faults_at,
     operator_commands,
     with_schedule,
@@ -118,8 +118,6 @@ class Exploration:
     """A description of each schedule that crashed its worker."""
     locations: dict[str, LocationCounts] = field(default_factory=dict)
     """By `FaultSite.location`."""
-    excluded_from_pairs: set[PlacedFault] = field(default_factory=set)
-    """Faults that alone fail, crash their worker, or have no effect. A pair with one of them would show nothing new."""
     wall_s: float = 0.0
     cpu_s: float = 0.0
     is_interrupted: bool = False
@@ -196,8 +194,6 @@ class Exploration:
             self.job_failures.append(f"{describe_schedule(schedule, self.durations)}: {result.reason}")
         else:
             self._count_verdict(schedule, result)
-        if len(schedule) == 1 and (has_failed or isinstance(result, JobFailure) or result.missed):
-            self.excluded_from_pairs.update(schedule)
 
     def _count_verdict(self, schedule: Schedule, result: ScheduleResult) -> None:
         self.cpu_s += result.cpu_s
@@ -321,6 +317,8 @@ class _Explorer:
         self._workers = workers
         self._progress = progress
         self._started = time.perf_counter()
+        self._excluded_from_pairs: set[PlacedFault] = set()
+        """Faults that alone fail, crash their worker, or have no effect. A pair with one would show nothing new."""
 
     def run(self) -> None:
         """Try single faults, then pairs."""
@@ -331,8 +329,7 @@ class _Explorer:
         self._try_all(singles)
 
         if self._options.pairs:
-            harmless_singles = [single for single in singles if exploration.excluded_from_pairs.isdisjoint(single)]
-            pairs = self._find_pairs(harmless_singles)
+            pairs = self._find_pairs([single for single in singles if self._excluded_from_pairs.isdisjoint(single)])
             exploration.pairs.total = len(pairs)
             self._try_all(pairs)
 
@@ -341,6 +338,8 @@ class _Explorer:
         remaining = None if limit is None else limit - self._exploration.tried
         for schedule, result in self._run_schedules(schedules, limit=remaining):
             self._exploration.record(schedule, result)
+            if len(schedule) == 1 and (isinstance(result, JobFailure) or result.verdict == "fail" or result.missed):
+                self._excluded_from_pairs.update(schedule)
             self._progress(self._exploration)
 
     def _run_schedules(
@@ -383,8 +382,8 @@ class _Explorer:
         for (first,), result in self._run_schedules(singles, report_sites=True):
             if isinstance(result, JobFailure):
                 continue
-            for second in _second_faults(first, result.reached, reached_ns[first.site]):
-                if second not in self._exploration.excluded_from_pairs:
+            for second in faults_after(first, result.reached, reached_ns[first.site]):
+                if second not in self._excluded_from_pairs:
                     pairs.add((first, second))
 
         # If each of two faults can follow the other, the set has both (a, b) and (b, a). They give the same experiment,
@@ -397,18 +396,3 @@ class _Explorer:
         ordered = sorted(schedules)  # The result must not depend on which worker finished first.
         random_stream(self._exploration.seed, "explore").shuffle(ordered)
         return ordered
-
-
-def _second_faults(first: PlacedFault, reached: Sequence[ReachedSite], since_ns: int) -> Iterator[PlacedFault]:
-    """Yield every fault that can follow `first`, which happened at `since_ns`. `reached` are the sites of its run.
-
-    Several sites can have the same simulated time. Among those, `reached` lists the points in their true order, and
-    then the messages. So if `first` is at a point, we can skip the points before it. If it is at a message, we cannot
-    tell what came earlier, and keep all sites of that time.
-    """
-    order = [site for _time_ns, site in reached]
-    if first.site.is_point and first.site in order:
-        reached = reached[order.index(first.site) :]
-    for time_ns, site in reached:
-        if time_ns >= since_ns and site != first.site:
-            yield from faults_at(site)

@@ -4,32 +4,26 @@ On request the result also lists the sites that the run reached, from which `exp
 """
 
 import time
-from collections import Counter
-from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import NamedTuple
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.needs import MessageLog
-from chaosctl.analysis.history.event_types.runner import PointReached, Ready
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow, MessageRow
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
-from chaosctl.node.messages import RUNNER
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import MAX_EXTENSIONS, extend_plan, judge_in_simulation
-from chaosctl.search.explore.schedules import FaultDurations, FaultSite, Schedule, operator_commands, with_schedule
+from chaosctl.search.explore.schedules import (
+    FaultDurations,
+    ReachedSite,
+    Schedule,
+    operator_commands,
+    reached_sites,
+    with_schedule,
+)
 from chaosctl.support.errors import RunError
-
-
-class ReachedSite(NamedTuple):
-    """A site, and when a run reached it."""
-
-    time_ns: int
-    site: FaultSite
 
 
 @dataclass(frozen=True)
@@ -105,57 +99,10 @@ def _simulate(job: ScheduleJob) -> ScheduleResult:
         extended_experiment=None if last_plan is plan else last_plan.experiment,
         violated=tuple(name for name, check in verdict.checks.items() if check.result == "fail"),
         missed=_count_effective_faults(first_recording) < placed_fault_count,
-        reached=tuple(_reached_sites(first_recording, job.max_occurrences)) if needs_sites else (),
+        reached=tuple(reached_sites(first_recording, job.max_occurrences)) if needs_sites else (),
     )
 
 
 def _count_effective_faults(recording: Recording) -> int:
     """Count the placed faults that affected a node or a message. Each logs at most one "healed" row, when it ends."""
     return sum(1 for row in recording.faults if row.phase == "healed" and row.touched and row.kind != "operator")
-
-
-# The sites that a run reached.
-
-
-def _reached_sites(recording: Recording, max_occurrences: int) -> list[ReachedSite]:
-    """Return the first `max_occurrences` of each point and message, in time order.
-
-    Faults can be active only from time 0 until `load_end_ns`. Other sites are left out.
-    """
-    end_ns = recording.info.load_end_ns
-    reached_ns: dict[FaultSite, int] = {}
-    for time_ns, site in (*_point_sites(list(recording.events)), *_message_sites(recording.messages())):
-        if site not in reached_ns:  # A point at which the node stalls is recorded twice. We keep the first time.
-            reached_ns[site] = time_ns
-
-    counts_by_location: Counter[str] = Counter()
-    sites = []
-    for site, time_ns in sorted(reached_ns.items(), key=lambda entry: entry[1]):
-        if 0 <= time_ns < end_ns and counts_by_location[site.location] < max_occurrences:
-            counts_by_location[site.location] += 1
-            sites.append(ReachedSite(time_ns, site))
-    return sites
-
-
-def _point_sites(events: Sequence[EventRow]) -> Iterator[ReachedSite]:
-    """Yield the points that were reached after every node had been ready for the first time."""
-    last_start = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
-    for event in events[last_start + 1 :]:
-        if event.event == PointReached.event_name() and event.role == RUNNER:
-            reached = PointReached.from_row(event)
-            yield ReachedSite(reached.time, FaultSite(reached.node, reached.point, dest="", nth=reached.nth))
-
-
-def _is_first_start(event: EventRow) -> bool:
-    """Return whether a node reports that it is ready, and has not been restarted."""
-    return event.event == Ready.event_name() and event.role == RUNNER and Ready.from_row(event).incarnation == 0
-
-
-def _message_sites(rows: Iterator[MessageRow]) -> Iterator[ReachedSite]:
-    """Yield the messages sent from time 0 on. A node's messages to itself cross no link, and are skipped."""
-    counts: Counter[tuple[str, str, str]] = Counter()
-    for row in rows:
-        if row.status == "sent" and row.time >= 0 and row.process != row.dest:
-            counts[row.process, row.dest, row.type] += 1
-            nth = counts[row.process, row.dest, row.type]
-            yield ReachedSite(row.time, FaultSite(row.process, row.type, row.dest, nth))

@@ -8,17 +8,23 @@ gofail. A schedule puts one fault at each of a few sites:
 At a point, the node can crash and restart quickly, crash and restart late, or stall. A message can be dropped,
 duplicated, delayed, or duplicated with a late copy. "Late" means after every timeout of the system.
 
-`with_schedule` translates a schedule into ordinary `[[faults]]` tables, and `describe_schedule` into words.
+`reached_sites` reads the sites from a recorded run. `with_schedule` translates a schedule into ordinary `[[faults]]`
+tables, and `describe_schedule` into words.
 """
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import Literal, NamedTuple, get_args
 
+from chaosctl.analysis.history.event_types.runner import PointReached, Ready
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow, MessageRow
 from chaosctl.experiment.model import Experiment, FaultTable, Match, When
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
+from chaosctl.node.messages import RUNNER
 from chaosctl.runner.subjects import subject_of
 
 PointAction = Literal["crash", "crash-late", "stall"]
@@ -57,6 +63,13 @@ class FaultSite(NamedTuple):
         return f"{self.location}#{self.nth}"
 
 
+class ReachedSite(NamedTuple):
+    """A site, and when a run reached it."""
+
+    time_ns: int
+    site: FaultSite
+
+
 class PlacedFault(NamedTuple):
     """One fault at one site. Kept small: workers receive thousands."""
 
@@ -91,6 +104,21 @@ def faults_at(site: FaultSite) -> list[PlacedFault]:
     return [PlacedFault(site, action) for action in actions]
 
 
+def faults_after(first: PlacedFault, reached: Sequence[ReachedSite], since_ns: int) -> Iterator[PlacedFault]:
+    """Yield every fault that can follow `first`, which happened at `since_ns`. `reached` are the sites of its run.
+
+    Several sites can have the same simulated time. Among those, `reached` lists the points in their true order, and
+    then the messages. So if `first` is at a point, we can skip the points before it. If it is at a message, we cannot
+    tell what came earlier, and keep all sites of that time.
+    """
+    order = [site for _time_ns, site in reached]
+    if first.site.is_point and first.site in order:
+        reached = reached[order.index(first.site) :]
+    for time_ns, site in reached:
+        if time_ns >= since_ns and site != first.site:
+            yield from faults_at(site)
+
+
 def with_schedule(experiment: Experiment, schedule: Sequence[PlacedFault], durations: FaultDurations) -> Experiment:
     """Return the experiment with its faults replaced by a schedule. Operator commands stay."""
     tables = [table for fault in schedule for table in _fault_tables(fault, durations)]
@@ -117,7 +145,7 @@ def describe_schedule(schedule: Sequence[PlacedFault], durations: FaultDurations
 def _fault_tables(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable, ...]:
     """Translate a placed fault into `[[faults]]` tables. A late duplicate needs two: a delay and a duplicate."""
     site = fault.site
-    fast, late = _exactly(durations.fast), _exactly(durations.late)
+    fast, late = Range(durations.fast, durations.fast), Range(durations.late, durations.late)
     tables: dict[str, tuple[FaultTable, ...]]
     if not site.is_point:
         message = Match(message=site.name, source=site.node, dest=site.dest, nth=site.nth)
@@ -147,5 +175,48 @@ def _describe_fault(fault: PlacedFault, durations: FaultDurations) -> str:
             return f"{fault} ({duration_text(durations.late)})"
 
 
-def _exactly(seconds: float) -> Range:
-    return Range(seconds, seconds)
+# The sites that a run reached.
+
+
+def reached_sites(recording: Recording, max_occurrences: int) -> list[ReachedSite]:
+    """Return the first `max_occurrences` of each point and message, in time order.
+
+    Faults can be active only from time 0 until `load_end_ns`. Other sites are left out.
+    """
+    end_ns = recording.info.load_end_ns
+    reached_ns: dict[FaultSite, int] = {}
+    for time_ns, site in (*_point_sites(list(recording.events)), *_message_sites(recording.messages())):
+        if site not in reached_ns:  # A point at which the node stalls is recorded twice. We keep the first time.
+            reached_ns[site] = time_ns
+
+    counts_by_location: Counter[str] = Counter()
+    sites = []
+    for site, time_ns in sorted(reached_ns.items(), key=lambda entry: entry[1]):
+        if 0 <= time_ns < end_ns and counts_by_location[site.location] < max_occurrences:
+            counts_by_location[site.location] += 1
+            sites.append(ReachedSite(time_ns, site))
+    return sites
+
+
+def _point_sites(events: Sequence[EventRow]) -> Iterator[ReachedSite]:
+    """Yield the points that were reached after every node had been ready for the first time."""
+    last_start = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
+    for event in events[last_start + 1 :]:
+        if event.event == PointReached.event_name() and event.role == RUNNER:
+            reached = PointReached.from_row(event)
+            yield ReachedSite(reached.time, FaultSite(reached.node, reached.point, dest="", nth=reached.nth))
+
+
+def _is_first_start(event: EventRow) -> bool:
+    """Return whether a node reports that it is ready, and has not been restarted."""
+    return event.event == Ready.event_name() and event.role == RUNNER and Ready.from_row(event).incarnation == 0
+
+
+def _message_sites(rows: Iterator[MessageRow]) -> Iterator[ReachedSite]:
+    """Yield the messages sent from time 0 on. A node's messages to itself cross no link, and are skipped."""
+    counts: Counter[tuple[str, str, str]] = Counter()
+    for row in rows:
+        if row.status == "sent" and row.time >= 0 and row.process != row.dest:
+            counts[row.process, row.dest, row.type] += 1
+            nth = counts[row.process, row.dest, row.type]
+            yield ReachedSite(row.time, FaultSite(row.process, row.type, row.dest, nth))

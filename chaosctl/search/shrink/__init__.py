@@ -3,6 +3,9 @@
 `Reduction` proposes smaller experiments. A proposal is accepted if it is valid and fails all the checks and thresholds
 that the original failed. Built-in patterns are simulated once per proposal. A real system may fail only sometimes, so a
 majority of several runs must fail, and further runs confirm the final result.
+
+Chance resists shrinking: without one operation, the dice fall elsewhere. So in simulation we also try to replace the
+random workload with a *script*, a fixed list of operations, and random faults with those of `single_messages.py`.
 """
 
 import time
@@ -17,7 +20,7 @@ from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_t
 from chaosctl.analysis.history.files.search_documents import ShrinkDocument
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.load import load
-from chaosctl.experiment.model import Experiment, ScriptStep
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
@@ -25,9 +28,14 @@ from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink.reduction import Reduction, ValueChange, with_script
-from chaosctl.search.shrink.single_messages import has_random_messages, with_constant_latency, with_single_messages
+from chaosctl.search.shrink.single_messages import (
+    has_random_messages,
+    script_of,
+    with_constant_latency,
+    with_single_messages,
+)
 from chaosctl.support.errors import BadInput, RunError
-from chaosctl.support.units import NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_S
 
 RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""
@@ -164,10 +172,8 @@ class _Shrinker:
             reduction.reduce_once()
             while True:
                 if self._runtime.is_repeatable and not reduction.smallest.workload.script:
-                    # Replace the random workload with a script, a fixed list of the operations that it has sent.
-                    # The next round can then remove these operations one by one.
                     plan = _plan(reduction.smallest)
-                    reduction.try_script(_script(plan, _simulate(plan).recording, plan.experiment.duration))
+                    reduction.try_script(script_of(plan, _simulate(plan).recording, plan.experiment.duration))
                 if not reduction.reduce_once():
                     break
         except (_BudgetSpentError, KeyboardInterrupt):
@@ -182,32 +188,21 @@ class _Shrinker:
     def _without_chance(self, original: Experiment) -> Reduction | None:
         """Return a reduction in which a script and faults on single messages replace all that was random.
 
-        They repeat a run only roughly, so its failure may vanish. Then the failure of another seed may survive. We try
-        a constant latency first, because it needs far fewer faults. None means that no attempt has succeeded.
+        They repeat a run only roughly, so its failure may vanish. Then the failure of another seed may survive.
+        None means that no attempt has succeeded.
         """
-        constant = with_constant_latency(original)
-        variants = [original] if constant == original else [constant, original]
-        for variant, offset in product(variants, range(MAX_SEEDS)):
-            seeded = variant.model_copy(update={"seed": ((original.seed or 0) + offset) % 2**63})
-            if not has_random_messages(seeded) or not self._still_fails(seeded):
-                continue
-            reduction = Reduction(seeded, self._still_fails)
+        for attempt in filter(self._still_fails, _other_seeds_and_latencies(original)):
+            reduction = Reduction(attempt, self._still_fails)
             reduction.shorten()
-            proposal = next(filter(self._still_fails, _proposals_without_chance(reduction.smallest)), None)
-            if proposal is None:
-                continue
-
-            trial = Reduction(proposal, self._still_fails)
-            trial.remove_parts()
-            if len(trial.smallest.faults) > len(original.faults) + MAX_SINGLE_MESSAGES:
-                return None
-            reduction.smallest = trial.smallest
-            reduction.lowered["random loss, duplicates and delays"] = ValueChange("any message", "single messages")
-            if not original.workload.script:
-                reduction.lowered["workload"] = ValueChange("random", "a script")
-            if offset:
-                reduction.lowered["seed"] = ValueChange(str(original.seed), str(seeded.seed))
-            return reduction
+            proposals = _proposals_without_chance(reduction.smallest)
+            if proposal := next(filter(self._still_fails, proposals), None):
+                # Most of its many faults go at once. They were never in the user's file, so the report omits them.
+                cleanup = Reduction(proposal, self._still_fails)
+                cleanup.remove_parts()
+                if len(cleanup.smallest.faults) > len(original.faults) + MAX_SINGLE_MESSAGES:
+                    return None
+                reduction.continue_from(cleanup.smallest, _changes_without_chance(original, attempt))
+                return reduction
         return None
 
     def _still_fails(self, proposal: Experiment) -> bool:
@@ -310,6 +305,17 @@ _RUNTIMES = {
 }
 
 
+# Replacing chance with a script and with faults on single messages.
+
+
+def _other_seeds_and_latencies(original: Experiment) -> Iterator[Experiment]:
+    """Yield variants that still have random messages. A constant latency comes first: it needs far fewer faults."""
+    constant = with_constant_latency(original)
+    variants = [original] if constant == original else [constant, original]
+    for variant, offset in product(filter(has_random_messages, variants), range(MAX_SEEDS)):
+        yield variant.model_copy(update={"seed": ((original.seed or 0) + offset) % 2**63})
+
+
 def _proposals_without_chance(experiment: Experiment) -> Iterator[Experiment]:
     """Yield experiments that repeat the run of this one with a script and with faults on single messages."""
     plan = _plan(experiment)
@@ -319,16 +325,13 @@ def _proposals_without_chance(experiment: Experiment) -> Iterator[Experiment]:
     # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
     for duration_s in (experiment.duration, recording.info.end_ns / NS_PER_S):
         proposal = with_single_messages(experiment.model_copy(update={"duration": duration_s}), recording)
-        yield with_script(proposal, experiment.workload.script or _script(plan, recording, duration_s))
+        yield with_script(proposal, experiment.workload.script or script_of(plan, recording, duration_s))
 
 
-def _script(plan: Plan, recording: Recording | None, duration_s: float) -> list[ScriptStep]:
-    """Return the operations that clients sent within this time, without the final reads, as steps of a script."""
-    steps = []
-    for row in recording.operations if recording else ():
-        if row.type == "invoke" and not row.final and 0 <= row.time < to_ns(duration_s):
-            value = plan.workload.script_value(row.f, row.value)
-            steps.append(
-                ScriptStep.model_validate({"at": f"{row.time}ns", "node": row.node, "f": row.f, "value": value})
-            )
-    return steps
+def _changes_without_chance(original: Experiment, attempt: Experiment) -> dict[str, ValueChange]:
+    changes = {"random loss, duplicates and delays": ValueChange("any message", "single messages")}
+    if not original.workload.script:
+        changes["workload"] = ValueChange("random", "a script")
+    if attempt.seed != original.seed:
+        changes["seed"] = ValueChange(str(original.seed), str(attempt.seed))
+    return changes

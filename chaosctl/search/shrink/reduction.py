@@ -91,7 +91,7 @@ class Reduction:
     def remove_parts(self) -> None:
         """Remove entries of lists, and restore defaults."""
         for path in LISTS_TO_SHORTEN:
-            if isinstance(value_at(self.smallest, path), list):
+            if isinstance(_value_at(self.smallest, path), list):
                 self._remove_chunks(path)
         for path in KEYS_TO_RESET:
             self._restore_default(path)
@@ -99,6 +99,11 @@ class Reduction:
     def shorten(self) -> None:
         """Lower only the duration."""
         self._lower(("duration",), MINIMUM_BY_KEY["duration",])
+
+    def continue_from(self, experiment: Experiment, changes: dict[str, ValueChange]) -> None:
+        """Accept an experiment that the caller has made from `smallest` with these changes, and that still fails."""
+        self.smallest = experiment
+        self.lowered |= changes
 
     def try_script(self, steps: list[ScriptStep]) -> None:
         """Replace the random workload with a script, a fixed list of operations, if the experiment then still fails.
@@ -111,7 +116,7 @@ class Reduction:
             self.smallest = smaller
 
     def _restore_default(self, path: KeyPath) -> None:
-        table = value_at(self.smallest, path[:-1])
+        table = _value_at(self.smallest, path[:-1])
         field = type(table).model_fields[path[-1]]
         self._try_value(path, field.get_default())
 
@@ -119,20 +124,20 @@ class Reduction:
         """Make a fault happen once or less often, and at an earlier occurrence of its trigger."""
         self._try_value((*fault, "every"), None)
         self._try_value((*fault, "count"), None)
-        if value_at(self.smallest, (*fault, "match", "count")):  # It ends with its last message anyway.
+        if _value_at(self.smallest, (*fault, "match", "count")):  # It ends with its last message anyway.
             self._try_value((*fault, "duration"), None)
         for key in FAULT_COUNTS:
             self._lower(fault + key, minimum=1)
 
     def _remove_chunks(self, path: KeyPath) -> None:
         """Try to remove a whole list, then each half, each quarter, and so on down to single entries."""
-        size = len(value_at(self.smallest, path))
+        size = len(_value_at(self.smallest, path))
         while size:
             start = 0
-            while start < len(entries := value_at(self.smallest, path)):
+            while start < len(entries := _value_at(self.smallest, path)):
                 chunk = entries[start : start + size]
                 remaining = entries[:start] + entries[start + size :]
-                smaller = with_value(self.smallest, path, remaining)
+                smaller = _with_value(self.smallest, path, remaining)
                 is_empty_script = path == SCRIPT_PATH and not remaining  # That would mean a generated workload.
                 if not is_empty_script and self._fails(smaller):
                     self.smallest = smaller
@@ -146,7 +151,7 @@ class Reduction:
 
         With 20 clients and a bug that needs 7, this tries 1, 2, 3 and 4, and then 12, 8, 6 and 7.
         """
-        value = value_at(self.smallest, path)
+        value = _value_at(self.smallest, path)
         if isinstance(value, list | None):  # `system.nodes` may be a list of names, and optional keys may be unset.
             return
         if _magnitude(value) <= minimum:
@@ -169,10 +174,10 @@ class Reduction:
 
     def _try_value(self, path: KeyPath, value: object) -> bool:
         """Set a key if the experiment still fails with the new value, and return whether it did."""
-        before = value_at(self.smallest, path)
+        before = _value_at(self.smallest, path)
         if before is None or before == value:
             return False
-        smaller = with_value(self.smallest, path, value)
+        smaller = _with_value(self.smallest, path, value)
         if not self._fails(smaller):
             return False
 
@@ -191,21 +196,21 @@ def with_script(experiment: Experiment, steps: list[ScriptStep]) -> Experiment:
     return experiment.model_copy(update={"workload": workload})
 
 
-def value_at(table: Any, path: KeyPath) -> Any:
+def _value_at(table: Any, path: KeyPath) -> Any:
     """Return the value at a path, or None if a table lacks the key."""
     for step in path:
         table = table[step] if isinstance(step, int) else getattr(table, step, None)
     return table
 
 
-def with_value(table: Any, path: KeyPath, value: Any) -> Any:
+def _with_value(table: Any, path: KeyPath, value: Any) -> Any:
     """Return a copy of a table or list with the value at `path` replaced."""
     if not path:
         return value
     step, rest = path[0], path[1:]
     if isinstance(step, int):
-        return [with_value(entry, rest, value) if number == step else entry for number, entry in enumerate(table)]
-    return table.model_copy(update={step: with_value(getattr(table, step), rest, value)})
+        return [_with_value(entry, rest, value) if number == step else entry for number, entry in enumerate(table)]
+    return table.model_copy(update={step: _with_value(getattr(table, step), rest, value)})
 
 
 def _magnitude(value: Range | float) -> float:

@@ -1,4 +1,4 @@
-"""Turns what chance did to the messages of a simulated run into one fault per message, for `shrink`.
+"""Writes down what chance did in a simulated run: one fault per message, and a script of the operations.
 
 Random loss resists shrinking. Without one operation, the dice fall on other messages, and the failure is gone. So we
 write down what the dice did, and make the network itself reliable and constant:
@@ -21,9 +21,19 @@ from typing import Any, TypeVar
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
 from chaosctl.experiment.latency import typical_s
-from chaosctl.experiment.model import Constant, Experiment, FaultTable, LinkRule, Match, NetworkTable, is_client
+from chaosctl.experiment.model import (
+    Constant,
+    Experiment,
+    FaultTable,
+    LinkRule,
+    Match,
+    NetworkTable,
+    ScriptStep,
+    is_client,
+)
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss, Reorder
+from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_FAULTS = 400
@@ -90,6 +100,16 @@ def with_single_messages(experiment: Experiment, recording: Recording) -> Experi
     return experiment.model_copy(update={"network": network, "faults": [*kept, *faults[-MAX_FAULTS:]]})
 
 
+def script_of(plan: Plan, recording: Recording | None, duration_s: float) -> list[ScriptStep]:
+    """Return the operations that clients sent within this time, without the final reads, as steps of a script."""
+    steps = []
+    for row in recording.operations if recording else ():
+        if row.type == "invoke" and not row.final and 0 <= row.time < to_ns(duration_s):
+            step = {"at": f"{row.time}ns", "node": row.node, "f": row.f}
+            steps.append(ScriptStep.model_validate(step | {"value": plan.workload.script_value(row.f, row.value)}))
+    return steps
+
+
 def _is_random(fault: FaultTable) -> bool:
     if isinstance(fault, Delay):
         return fault.latency is not None or (fault.amount is not None and fault.amount.low != fault.amount.high)
@@ -109,12 +129,16 @@ def _selectors(sent: list[MessageRow]) -> Iterator[tuple[MessageRow, float, Matc
         earlier_ns = times_ns[row.type, source, dest]
         simultaneous_from = bisect_left(earlier_ns, row.time)
         previous_ns = earlier_ns[simultaneous_from - 1] if simultaneous_from else 0
-        at_s = (previous_ns + row.time) / 2 / NS_PER_S
-        # The fewest digits that still fall between the two messages.
-        rounded = (round(at_s, digits) for digits in range(3, 10))
-        at_s = next((time_s for time_s in rounded if previous_ns < round(time_s * NS_PER_S) < row.time), at_s)
         nth = len(earlier_ns) - simultaneous_from + 1
         match = Match.model_validate({"message": row.type, "from": source, "to": dest, "nth": nth})
-        yield row, at_s, match
+        yield row, _time_between(previous_ns, row.time), match
+        # A selector without a sender or receiver matches this message too.
         for ends in product({source, None}, {dest, None}):
             times_ns[row.type, *ends].append(row.time)
+
+
+def _time_between(earlier_ns: int, later_ns: int) -> float:
+    """Return the middle in seconds, with the fewest digits that still fall between the two times."""
+    middle_s = (earlier_ns + later_ns) / 2 / NS_PER_S
+    rounded = (round(middle_s, digits) for digits in range(3, 10))
+    return next((time_s for time_s in rounded if earlier_ns < to_ns(time_s) < later_ns), middle_s)
