@@ -17,8 +17,8 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from itertools import islice
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
@@ -93,7 +93,7 @@ class Pool(Generic[JobT, ResultT]):
         """
         deadline = math.inf if seconds is None else time.monotonic() + seconds
         pending_jobs = iter(jobs)
-        retries: deque[_Retry[JobT]] = deque()
+        retries: deque[_Batch[JobT]] = deque()
         try:
             while self._dispatch(pending_jobs, retries):
                 remaining_s = None if seconds is None else max(0.0, deadline - time.monotonic())
@@ -107,7 +107,7 @@ class Pool(Generic[JobT, ResultT]):
                 worker.kill()
             self._workers.clear()
 
-    def _dispatch(self, pending_jobs: Iterator[JobT], retries: deque["_Retry[JobT]"]) -> bool:
+    def _dispatch(self, pending_jobs: Iterator[JobT], retries: deque["_Batch[JobT]"]) -> bool:
         """Give each idle worker a single retry or a new batch. Return whether any worker is busy."""
         for _ in range(self._worker_count - len(self._workers)):
             self._workers.append(self._start_worker())
@@ -115,36 +115,30 @@ class Pool(Generic[JobT, ResultT]):
             if worker.batch:
                 continue
             if retries:
-                retry = retries.popleft()
-                worker.batch = [retry.job]
-                worker.crashes = retry.crashes
-            else:
-                worker.batch = list(islice(pending_jobs, self._batch_size))
-                worker.crashes = 0
-            if worker.batch:
-                worker.send_batch()
+                worker.start(retries.popleft())
+            elif jobs := list(islice(pending_jobs, self._batch_size)):
+                worker.start(_Batch(jobs))
         return any(worker.batch for worker in self._workers)
 
     def _collect(
-        self, worker: "_Worker[JobT]", retries: deque["_Retry[JobT]"]
+        self, worker: "_Worker[JobT]", retries: deque["_Batch[JobT]"]
     ) -> Iterator[tuple[JobT, ResultT | JobFailure]]:
         """Yield the results of a worker's batch. If it crashed, queue the jobs with their crash count for a retry."""
-        batch = worker.batch
-        worker.batch = []
+        batch, worker.batch = worker.batch, None
+        assert batch is not None, "only a busy worker answers"
         try:
             results, elapsed_s = worker.connection.recv()
         except (EOFError, OSError):
             self._workers.remove(worker)
             status = worker.reap()
-            crashes = worker.crashes + 1
-            if crashes < MAX_CRASHES_PER_JOB:
-                retries.extend(_Retry(job, crashes) for job in batch)
+            if batch.crashes + 1 < MAX_CRASHES_PER_JOB:
+                retries.extend(_Batch([job], batch.crashes + 1) for job in batch.jobs)
             else:
-                (job,) = batch  # A retry runs alone, so no other job is to blame.
+                (job,) = batch.jobs  # A retry runs alone, so no other job is to blame.
                 yield job, JobFailure.of_status(status)
         else:
-            self._adapt_batch_size(len(batch), elapsed_s)
-            yield from zip(batch, results, strict=True)
+            self._adapt_batch_size(len(batch.jobs), elapsed_s)
+            yield from zip(batch.jobs, results, strict=True)
 
     def _adapt_batch_size(self, job_count: int, elapsed_s: float) -> None:
         """Aim for batches of TARGET_BATCH_S. The size at most doubles, in case these jobs were unusually quick."""
@@ -178,11 +172,11 @@ def core_count() -> int:
 
 
 @dataclass(frozen=True)
-class _Retry(Generic[JobT]):
-    """A job that must run again, and how many workers have crashed while they had it."""
+class _Batch(Generic[JobT]):
+    """Jobs that one worker runs. A retry has a single job, and counts the workers that have crashed with it."""
 
-    job: JobT
-    crashes: int
+    jobs: list[JobT]
+    crashes: int = 0
 
 
 @dataclass
@@ -192,17 +186,13 @@ class _Worker(Generic[JobT]):
     process: BaseProcess
     connection: "Connection[Any, Any]"
     """The pool sends a list of jobs. The worker answers with their results and the seconds that they took."""
-    batch: list[JobT] = field(default_factory=list)
-    """The jobs that it is running. Empty while it is idle."""
-    crashes: int = 0
-    """If the batch is a retry, how many workers have crashed with its job before. Otherwise 0."""
+    batch: _Batch[JobT] | None = None
+    """What it is running. None while it is idle."""
 
-    def send_batch(self) -> None:
-        """Send the batch. If the worker has exited, the pool notices when it reads the results."""
-        try:
-            self.connection.send(self.batch)
-        except OSError:
-            return
+    def start(self, batch: _Batch[JobT]) -> None:
+        self.batch = batch
+        with suppress(OSError):  # If the worker has exited, the pool notices when it reads the results.
+            self.connection.send(batch.jobs)
 
     def reap(self) -> int | None:
         """Wait for a worker that has closed its pipe, and return its exit status."""
