@@ -15,10 +15,11 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
 from sys import intern
+from typing import Self
 
 import msgspec
 
-from chaosctl.analysis.history.files.measurements import MetricKey, RunMetrics
+from chaosctl.analysis.history.files.measurements import MeasuredValue, MetricKey, RunMetrics
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.verdict.decide import judge
@@ -47,8 +48,6 @@ class SeedJob:
     seed: int
     swarm: bool = False
     """Whether the seed draws its own subset and strength of the faults: see `swarm.py`."""
-    messages_wanted: bool = True
-    """Whether to record messages. A run is faster without them."""
 
 
 class SeedResult(msgspec.Struct, kw_only=True):
@@ -80,14 +79,39 @@ class SeedResult(msgspec.Struct, kw_only=True):
     folder: str = msgspec.field(default="", name="run")
     """Empty for a simulation, which writes no files."""
 
+    @classmethod
+    def of_run(cls, seed: int, run: RunResult) -> Self:
+        """Return the verdict and metrics of a run. The counts and times, which only sweeps need, stay 0."""
+        verdict = run.verdict
+        values = dict(_values_by_key(run.metrics))
+        return cls(
+            seed=seed,
+            verdict=str(verdict.verdict),
+            as_expected=verdict.as_expected,
+            why=verdict.why,
+            cause=verdict.cause,
+            is_suspected=verdict.is_suspected,
+            violated=verdict.violated,
+            metrics={key: float(value.value) for key, value in values.items() if value.value is not None},
+            lower_bounds=tuple(key for key, value in values.items() if value.is_lower_bound),
+            folder=str(run.folder or ""),
+        )
+
+    @classmethod
+    def of_error(cls, seed: int, error: RunError) -> Self:
+        # Equal errors should get equal causes. But the message often quotes a node's stderr, whose ports and times
+        # differ with each run. So every number becomes 0.
+        cause = re.sub(r"[0-9][0-9.,]*", "0", str(error))
+        return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error), cause=cause)
+
 
 def run_seed(job: SeedJob) -> SeedResult:
     """Simulate a job in memory. A run error gives RUN_ERROR_VERDICT."""
     started = time.perf_counter()
     try:
-        run = simulate_to_verdict(plan_of(job), None, messages_wanted=job.messages_wanted)
+        run = simulate_to_verdict(plan_of(job), None)
     except RunError as error:
-        return _error_result(job, error)
+        return SeedResult.of_error(job.seed, error)
     if job.swarm and run.verdict.verdict == "unknown":
         run = _ignore_ineffective_faults(run)
     return _summarize_run(job, run, time.perf_counter() - started)
@@ -108,7 +132,7 @@ class ProcessRunner:
             try:
                 run = run_slow_enough(plan_of(job), self.results_folder)
             except RunError as error:
-                yield job, _error_result(job, error)
+                yield job, SeedResult.of_error(job.seed, error)
                 continue
             if run.interrupted:
                 raise KeyboardInterrupt
@@ -128,29 +152,19 @@ def plan_of(job: SeedJob) -> Plan:
     return make_plan(experiment, job.seed)
 
 
-def flatten_metrics(metrics: RunMetrics) -> dict[str, float]:
-    """Return each number by its `MetricKey` as text. Missing and per-node values are omitted."""
-    return {key: number for key, number, _is_lower_bound in _keyed_numbers(metrics)}
-
-
-def lower_bounds_of(metrics: RunMetrics) -> tuple[str, ...]:
-    """Return the keys of `flatten_metrics` whose number is only a lower bound."""
-    return tuple(key for key, _number, is_lower_bound in _keyed_numbers(metrics) if is_lower_bound)
-
-
 @lru_cache(maxsize=64)
 def _load(experiment_toml: str) -> Experiment:
     return load(experiment_toml, catalogue())
 
 
-def _keyed_numbers(metrics: RunMetrics) -> Iterator[tuple[str, float, bool]]:
+def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
+    """Yield each value with its `MetricKey` as text. Missing and per-node values are omitted."""
     for metric, measured in metrics.items():
         for value in measured.values:
             if value.value is not None and not value.node:
                 # A slice narrows a value to one side of a partition, one operation (`f`), or one type.
                 slices = tuple(part for part in (value.side, value.f, value.type) if part)
-                key = intern(str(MetricKey(metric, value.phase, slices)))  # Every seed repeats these keys.
-                yield key, float(value.value), value.is_lower_bound
+                yield intern(str(MetricKey(metric, value.phase, slices))), value  # Every seed repeats these keys.
 
 
 def _ignore_ineffective_faults(run: RunResult) -> RunResult:
@@ -174,33 +188,16 @@ def _effective_occurrences(recording: Recording) -> list[FaultRow]:
     return [row for row in recording.faults if row.phase == "healed" and row.touched]
 
 
-def _error_result(job: SeedJob, error: RunError) -> SeedResult:
-    # Equal errors should get equal causes. But the message often quotes a node's stderr, whose ports and times differ
-    # with each run. So every number becomes 0.
-    cause = re.sub(r"[0-9][0-9.,]*", "0", str(error))
-    return SeedResult(seed=job.seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error), cause=cause)
-
-
 def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
-    recording, verdict = run.recording, run.verdict
-    rare_events = run.plan.subject.rare_events
+    recording = run.recording
     event_counts = Counter(event.event for event in recording.events)
     leader_event = recording.info.leader_event
-    return SeedResult(
-        seed=job.seed,
-        verdict=str(verdict.verdict),
-        as_expected=verdict.as_expected,
-        violated=verdict.violated,
-        why=verdict.why,
-        cause=verdict.cause,
-        is_suspected=verdict.is_suspected,
-        metrics=flatten_metrics(run.metrics),
-        lower_bounds=lower_bounds_of(run.metrics),
-        rare_events={name: event_counts[name] for name in rare_events},
+    return msgspec.structs.replace(
+        SeedResult.of_run(job.seed, run),
+        rare_events={name: event_counts[name] for name in run.plan.subject.rare_events},
         effective_faults=len(_effective_occurrences(recording)),
         dropped_messages=sum(1 for row in recording.messages() if row.status == "dropped"),
         new_leaders=event_counts[leader_event] if leader_event else 0,
         simulated_s=recording.info.end_ns / NS_PER_S,
         wall_s=wall_s,
-        folder=str(run.folder or ""),
     )

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from chaosctl.analysis.history.files.folder import create_run_folder, safe_name
 from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
@@ -32,7 +32,7 @@ from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import slowdown_to_repeat
 from chaosctl.search.pool.local import JobFailure
-from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, lower_bounds_of, plan_of
+from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
 from chaosctl.support.errors import ExitCode, RunError, require_linux
 
@@ -63,29 +63,14 @@ class ColumnResult(SeedResult, kw_only=True):
     """Whether a busy machine changed the metrics."""
 
     @classmethod
-    def of_run(cls, seed: int, run: RunResult) -> "ColumnResult":
-        verdict, metrics = run.verdict, run.metrics
-        return cls(
-            seed=seed,
-            verdict=verdict.verdict,
-            as_expected=verdict.as_expected,
-            why=verdict.why,
-            is_suspected=verdict.is_suspected,
-            violated=verdict.violated,
-            checked=(
-                *(name for name, check in verdict.checks.items() if check.result != "unknown"),
-                *(threshold.metric for threshold in verdict.thresholds if threshold.result != "unknown"),
-            ),
-            metrics=flatten_metrics(metrics),
-            lower_bounds=lower_bounds_of(metrics),
-            is_disturbed=bool(run.verdict.disturbance),
-            windows=tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS)),
-            folder=str(run.folder or ""),
-        )
-
-    @classmethod
-    def of_error(cls, seed: int, error: RunError) -> "ColumnResult":
-        return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error))
+    def of_run(cls, seed: int, run: RunResult) -> Self:
+        result = super().of_run(seed, run)
+        checks = [name for name, check in run.verdict.checks.items() if check.result != "unknown"]
+        thresholds = [threshold.metric for threshold in run.verdict.thresholds if threshold.result != "unknown"]
+        result.checked = (*checks, *thresholds)
+        result.windows = tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS))
+        result.is_disturbed = bool(run.verdict.disturbance)
+        return result
 
 
 FinishedJobs = Generator[tuple[ColumnJob, ColumnResult | JobFailure]]
