@@ -138,10 +138,9 @@ def cuts_between(groups: Sequence[Sequence[str]]) -> list[Cut]:
     return [(source, dest) for source in nodes for dest in nodes if (source, dest) not in open_links]
 
 
-def one_way_cuts(sources: Iterable[str], dests: Iterable[str]) -> list[Cut]:
+def one_way_cuts(sources: Iterable[str], dests: Sequence[str]) -> list[Cut]:
     """Block the links from `sources` to `dests`, but not the reverse."""
-    receivers = list(dests)
-    return [(source, dest) for source in sources for dest in receivers if source != dest]
+    return [(source, dest) for source in sources for dest in dests if source != dest]
 
 
 def bridge_cuts(centre: str, others: Sequence[str]) -> list[Cut]:

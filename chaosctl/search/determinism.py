@@ -104,7 +104,8 @@ def trace_run(job: SeedJob) -> Trace:
 def _compare_traces(seed: int, first: Trace | JobFailure, second: Trace | JobFailure) -> Difference | None:
     """Return the first difference between two traces. A crashed worker counts as one."""
     if isinstance(first, JobFailure) or isinstance(second, JobFailure):
-        return Difference(seed, "a worker", first=_failure_reason(first), second=_failure_reason(second))
+        first_reason, second_reason = (each.reason if isinstance(each, JobFailure) else "" for each in (first, second))
+        return Difference(seed, "a worker", first_reason, second_reason)
     if first == second:
         return None
 
@@ -124,10 +125,6 @@ def _decode(trace: Trace) -> list[_TraceLine]:
 
 def _to_json(content: object) -> str:
     return msgspec.json.encode(content).decode()
-
-
-def _failure_reason(result: Trace | JobFailure) -> str:
-    return result.reason if isinstance(result, JobFailure) else ""
 
 
 def _describe_place(first_lines: list[_TraceLine], second_lines: list[_TraceLine], index: int) -> str:

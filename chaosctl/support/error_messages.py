@@ -82,13 +82,9 @@ def explain(error: BaseException, folder: Path | None = None) -> BaseException:
         return RunError(_EXHAUSTION_MESSAGES[errno.ENOMEM])
 
     traceback_file = _save_traceback(error, folder)
-    return RunError(_bug_report_text(error, traceback_file))
-
-
-def _bug_report_text(error: BaseException, traceback_file: Path | None) -> str:
     request = "If your code is right, please" if user_files else "Please"
     with_file = f", with {traceback_file}" if traceback_file else ""
-    return f"{blame(error)}. {request} report it{with_file}."
+    return RunError(f"{blame(error)}. {request} report it{with_file}.")
 
 
 def blame(error: BaseException) -> str:

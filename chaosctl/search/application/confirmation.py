@@ -100,10 +100,9 @@ class Examination:
         return any(run.interrupted for run in (self._search_run, self._confirmation.run) if run)
 
     def examine(self, suspects: list[Suspect]) -> None:
-        confirmation = self._confirmation
         groups = group_by_cause(suspect for suspect in suspects if not self._count_if_accepted(suspect))
         if groups and not self.is_interrupted:
-            confirmation.repeat(groups)
+            self._confirmation.repeat(groups)
 
         self.late_work = self._find_late_work(groups)
         self.findings = [*self._confirmed_findings(groups), *self._unconfirmed_findings(groups)]
@@ -222,9 +221,8 @@ class _Confirmation:
                 if trial.was_late:
                     self.late.add(cause)
                 if trial.symptom:
-                    self.progress.say(
-                        printable(f"{'Suspected' if trial.symptom.doubt else 'Found'}: {trial.symptom.title}")
-                    )
+                    label = "Suspected" if trial.symptom.doubt else "Found"
+                    self.progress.say(printable(f"{label}: {trial.symptom.title}"))
                     return
         if has_happened:
             self.cleared.add(cause)

@@ -224,9 +224,7 @@ def explore(
     experiment_toml = dump(experiment.model_copy(update=changes))
     fault_free, durations = load_with_durations(experiment_toml)
 
-    without_faults = try_schedule(
-        ScheduleJob(experiment_toml, seed, schedule=(), max_occurrences=options.max_occurrences)
-    )
+    without_faults = try_schedule(ScheduleJob(experiment_toml, seed, (), max_occurrences=options.max_occurrences))
     exploration = Exploration(fault_free, seed, experiment_toml, durations, without_faults)
     if without_faults.verdict == "pass":
         try:
