@@ -13,7 +13,7 @@ If anything looks worse, the other 15 run too, and the significance test uses al
 
 import json
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -30,11 +30,12 @@ from chaosctl.experiment.model import SIDES, Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.values import toml_text
-from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import plural
 from chaosctl.support.user_code import UserCode
 
 FORMAT_VERSION = 2
@@ -43,7 +44,6 @@ SEEDS = range(20)
 
 SCREENING_SEEDS = range(5)
 """The seeds that a comparison runs first. The others follow only if something looks worse."""
-
 
 EPSILON = 1e-9
 """Keeps a rounding error from pushing a change beyond the tolerance."""
@@ -68,6 +68,8 @@ class SeedVerdict(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The failed checks, without thresholds."""
     is_suspected: bool = False
     """Whether a check found something wrong that the run could not prove."""
+    lower_bounds: list[str] = []
+    """The keys of `Baseline.metrics` whose value in this seed is only a lower bound."""
 
 
 class Baseline(msgspec.Struct, kw_only=True):
@@ -79,6 +81,14 @@ class Baseline(msgspec.Struct, kw_only=True):
     seeds: list[SeedVerdict]
     metrics: dict[str, list[float | None]]
     """For each `MetricKey` as text, the value of each seed. None where a seed has no value."""
+
+    def sample(self, name: str, seed_count: int) -> Sample:
+        """Return the values of a metric in the first seeds."""
+        values = self.metrics.get(name, [])[:seed_count]
+        return {seed: value for seed, value in enumerate(values) if value is not None}
+
+    def seeds_with_lower_bound(self, name: str, seeds: Iterable[int]) -> set[int]:
+        return {seed for seed in seeds if name in self.seeds[seed].lower_bounds}
 
 
 # Measuring.
@@ -93,15 +103,15 @@ def create(experiment: Experiment, workers: int) -> Baseline:
     # `highlight` is for reports, but it also makes a run measure the user's own metrics. Only those stay in it.
     experiment = experiment.model_copy(update={"description": "", "highlight": experiment.own_metrics, "seed": None})
     experiment.code.activate()
-    baseline = measure(dump(experiment), workers)
-    return replace(baseline, experiment=dump(experiment.with_code(UserCode())))
+    results = _simulate(dump(experiment), SEEDS, workers)
+    return from_results(dump(experiment.with_code(UserCode())), results)
 
 
-def measure(experiment_toml: str, workers: int, seeds: range = SEEDS) -> Baseline:
-    """Simulate an experiment, given as TOML, and return its results as a baseline."""
+def _simulate(experiment_toml: str, seeds: range, workers: int) -> list[SeedResult | JobFailure]:
+    """Return the result of each seed, in order."""
     jobs = [SeedJob(experiment_toml, seed) for seed in seeds]
     results = dict(Pool(run_seed, workers=workers).run(jobs))
-    return from_results(experiment_toml, [results[job] for job in jobs])
+    return [results[job] for job in jobs]
 
 
 def from_results(experiment_toml: str, results: Sequence[SeedResult | JobFailure]) -> Baseline:
@@ -133,6 +143,7 @@ def _seed_verdict(result: SeedResult | JobFailure) -> SeedVerdict:
         why=result.why,
         violated=violated,
         is_suspected=result.is_suspected,
+        lower_bounds=[name for name in result.lower_bounds if _is_tracked(name)],
     )
 
 
@@ -243,22 +254,11 @@ def compare_with(before: Baseline, current_experiment: Experiment, file: str, wo
 
 def _measure_again(before: Baseline, tolerance: float | None, workers: int) -> Baseline:
     """Run the screening seeds of a baseline, and its other seeds too if anything looks worse."""
-    screening = measure(before.experiment, workers, SCREENING_SEEDS)
-    differences = find_changes(before, screening, tolerance, require_significance=False)
-    if not any(change.is_worse for change in differences):
-        return screening
-    other_seeds = SEEDS[len(SCREENING_SEEDS) : len(before.seeds)]
-    return _concatenate(screening, measure(before.experiment, workers, other_seeds))
-
-
-def _concatenate(first: Baseline, more: Baseline) -> Baseline:
-    """Append the seeds of `more` to those of `first`."""
-    metrics = {}
-    for name in first.metrics | more.metrics:
-        earlier = first.metrics.get(name, [None] * len(first.seeds))
-        later = more.metrics.get(name, [None] * len(more.seeds))
-        metrics[name] = earlier + later
-    return replace(first, seeds=first.seeds + more.seeds, metrics=metrics)
+    results = _simulate(before.experiment, SCREENING_SEEDS, workers)
+    differences = find_changes(before, from_results(before.experiment, results), tolerance, require_significance=False)
+    if any(change.is_worse for change in differences):
+        results += _simulate(before.experiment, SEEDS[len(SCREENING_SEEDS) : len(before.seeds)], workers)
+    return from_results(before.experiment, results)
 
 
 def _changed_keys(before: Any, now: Any, path: KeyPath) -> Iterator[KeyPath]:
@@ -336,8 +336,8 @@ def _is_verdict_worse(old: SeedVerdict, new: SeedVerdict, *, is_trend_significan
 def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> BaselineChange | None:
     """Return how a metric changed, or None if every seed has the same value as before."""
     metric, phase, slices = MetricKey.parse(name)
-    old = _values_by_seed(name, before, len(now.seeds))
-    new = _values_by_seed(name, now, len(now.seeds))
+    old = before.sample(name, len(now.seeds))
+    new = now.sample(name, len(now.seeds))
     if old == new:
         return None
     change = BaselineChange(
@@ -360,7 +360,26 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         why = f"{len(lost_seeds)} of {len(old)} seeds no longer have a value"
         signs = [1] * len(lost_seeds) + [-1] * len(gained_seeds)
         return replace(change, seed=min(lost_seeds), why=why, is_worse=signed_rank_p_value(signs) <= alpha)
-    return _rate_change(change, old, new, tolerance, alpha)
+
+    change = _rate_change(change, old, new, tolerance, alpha)
+    if change.is_worse or load_metric(metric).better == "higher":
+        return change
+    old_bounds, new_bounds = before.seeds_with_lower_bound(name, new), now.seeds_with_lower_bound(name, new)
+    return _rate_lower_bounds(change, old_bounds, new_bounds, alpha)
+
+
+def _rate_lower_bounds(change: BaselineChange, old: set[int], new: set[int], alpha: float) -> BaselineChange:
+    """Keep a change from looking harmless if, in the seeds `new`, its value is only a lower bound.
+
+    An outage that never ended may measure less than one that did. So it is worse if significantly more seeds have one.
+    """
+    if not new:
+        return change
+    signs = [1] * len(new - old) + [-1] * len(old - new)
+    is_worse = len(new) > len(old) and signed_rank_p_value(signs) <= alpha
+    why = f"only a lower bound in {len(new)} {plural(len(new), 'seed')}, and in {len(old)} before"
+    seed = min(new - old or new)
+    return replace(change, is_worse=is_worse, why=why, seed=seed, seed_before=None, seed_now=None, spread=None)
 
 
 def _rate_change(change: BaselineChange, old: Sample, new: Sample, tolerance: float, alpha: float) -> BaselineChange:
@@ -387,8 +406,3 @@ def _relative_size(change: BaselineChange) -> float:
     if not change.before or change.now is None:
         return math.inf
     return abs(change.now - change.before) / abs(change.before)
-
-
-def _values_by_seed(name: str, baseline: Baseline, seed_count: int) -> Sample:
-    values = baseline.metrics.get(name, [])[:seed_count]
-    return {seed: value for seed, value in enumerate(values) if value is not None}

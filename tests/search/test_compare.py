@@ -17,9 +17,9 @@ from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns, prepare_process_runs
-from chaosctl.search.compare_columns import list_columns
-from chaosctl.search.compare_document import as_document
-from chaosctl.search.pool import JobFailure
+from chaosctl.search.compare.columns import list_columns
+from chaosctl.search.compare.document import as_document
+from chaosctl.search.pool.local import JobFailure
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.units import NS_PER_S
 from tests.analysis.checks.recording_builder import RecordingBuilder
@@ -160,10 +160,20 @@ def test_lower_bound_is_marked():
     ended = [make_result(seed, takeover_time__all=0.1) for seed in range(4)]
     unended = [make_result(seed, takeover_time__all=2.0) for seed in range(4)]
     for result in unended[:3]:
-        result.lower_bounds = ("takeover-time",)
+        result.lower_bounds = ("takeover-time/all",)
     text = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
     assert ">= 2 s x20 worse" in text
     assert ">=: a lower bound" in text
+
+
+@pytest.mark.parametrize(("unended_s", "ratings"), [(0.5, ["", ""]), (2.0, ["worse", "better"])])
+def test_a_lower_bound_is_never_rated_as_the_lower_value(unended_s, ratings):
+    ended = [make_result(seed, takeover_time__all=1.0) for seed in range(8)]
+    unended = [make_result(seed, takeover_time__all=unended_s) for seed in range(8)]
+    for result in unended:
+        result.lower_bounds = ("takeover-time/all",)
+    documents = [as_document(comparison_of(*columns)) for columns in ((ended, unended), (unended, ended))]
+    assert [document["metrics"][0]["values"][1]["rating"] for document in documents] == ratings
 
 
 def test_partial_sample_shows_its_size():

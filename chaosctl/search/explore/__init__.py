@@ -25,17 +25,23 @@ from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.node.seeds import random_stream
-from chaosctl.search.pool import JobFailure, JobRunner
-from chaosctl.search.schedule_job import ReachedSite, ScheduleJob, ScheduleResult, load_with_durations, try_schedule
-from chaosctl.search.schedules import (
+from chaosctl.search.explore.schedule_job import (
+    ScheduleJob,
+    ScheduleResult,
+    load_with_durations,
+    try_schedule,
+)
+from chaosctl.search.explore.schedules import (
     FaultDurations,
     PlacedFault,
     Schedule,
     describe_schedule,
+    faults_after,
     faults_at,
     operator_commands,
     with_schedule,
 )
+from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.support.errors import ExitCode
 
 MAX_COUNTEREXAMPLE_FILES = 100
@@ -112,8 +118,6 @@ class Exploration:
     """A description of each schedule that crashed its worker."""
     locations: dict[str, LocationCounts] = field(default_factory=dict)
     """By `FaultSite.location`."""
-    excluded_from_pairs: set[PlacedFault] = field(default_factory=set)
-    """Faults that alone fail, crash their worker, or have no effect. A pair with one of them would show nothing new."""
     wall_s: float = 0.0
     cpu_s: float = 0.0
     is_interrupted: bool = False
@@ -190,8 +194,6 @@ class Exploration:
             self.job_failures.append(f"{describe_schedule(schedule, self.durations)}: {result.reason}")
         else:
             self._count_verdict(schedule, result)
-        if len(schedule) == 1 and (has_failed or isinstance(result, JobFailure) or result.missed):
-            self.excluded_from_pairs.update(schedule)
 
     def _count_verdict(self, schedule: Schedule, result: ScheduleResult) -> None:
         self.cpu_s += result.cpu_s
@@ -222,9 +224,7 @@ def explore(
     experiment_toml = dump(experiment.model_copy(update=changes))
     fault_free, durations = load_with_durations(experiment_toml)
 
-    without_faults = try_schedule(
-        ScheduleJob(experiment_toml, seed, schedule=(), max_occurrences=options.max_occurrences)
-    )
+    without_faults = try_schedule(ScheduleJob(experiment_toml, seed, (), max_occurrences=options.max_occurrences))
     exploration = Exploration(fault_free, seed, experiment_toml, durations, without_faults)
     if without_faults.verdict == "pass":
         try:
@@ -315,6 +315,8 @@ class _Explorer:
         self._workers = workers
         self._progress = progress
         self._started = time.perf_counter()
+        self._excluded_from_pairs: set[PlacedFault] = set()
+        """Faults that alone fail, crash their worker, or have no effect. A pair with one would show nothing new."""
 
     def run(self) -> None:
         """Try single faults, then pairs."""
@@ -325,8 +327,7 @@ class _Explorer:
         self._try_all(singles)
 
         if self._options.pairs:
-            harmless_singles = [single for single in singles if exploration.excluded_from_pairs.isdisjoint(single)]
-            pairs = self._find_pairs(harmless_singles)
+            pairs = self._find_pairs([single for single in singles if self._excluded_from_pairs.isdisjoint(single)])
             exploration.pairs.total = len(pairs)
             self._try_all(pairs)
 
@@ -335,6 +336,8 @@ class _Explorer:
         remaining = None if limit is None else limit - self._exploration.tried
         for schedule, result in self._run_schedules(schedules, limit=remaining):
             self._exploration.record(schedule, result)
+            if len(schedule) == 1 and (isinstance(result, JobFailure) or result.verdict == "fail" or result.missed):
+                self._excluded_from_pairs.update(schedule)
             self._progress(self._exploration)
 
     def _run_schedules(
@@ -377,8 +380,8 @@ class _Explorer:
         for (first,), result in self._run_schedules(singles, report_sites=True):
             if isinstance(result, JobFailure):
                 continue
-            for second in _second_faults(first, result.reached, reached_ns[first.site]):
-                if second not in self._exploration.excluded_from_pairs:
+            for second in faults_after(first, result.reached, reached_ns[first.site]):
+                if second not in self._excluded_from_pairs:
                     pairs.add((first, second))
 
         # If each of two faults can follow the other, the set has both (a, b) and (b, a). They give the same experiment,
@@ -391,18 +394,3 @@ class _Explorer:
         ordered = sorted(schedules)  # The result must not depend on which worker finished first.
         random_stream(self._exploration.seed, "explore").shuffle(ordered)
         return ordered
-
-
-def _second_faults(first: PlacedFault, reached: Sequence[ReachedSite], since_ns: int) -> Iterator[PlacedFault]:
-    """Yield every fault that can follow `first`, which happened at `since_ns`. `reached` are the sites of its run.
-
-    Several sites can have the same simulated time. Among those, `reached` lists the points in their true order, and
-    then the messages. So if `first` is at a point, we can skip the points before it. If it is at a message, we cannot
-    tell what came earlier, and keep all sites of that time.
-    """
-    order = [site for _time_ns, site in reached]
-    if first.site.is_point and first.site in order:
-        reached = reached[order.index(first.site) :]
-    for time_ns, site in reached:
-        if time_ns >= since_ns and site != first.site:
-            yield from faults_at(site)

@@ -7,7 +7,8 @@
     seed 1    job 3      job 4
 
 The columns take turns, so on real processes a busy machine affects them all alike. `fill_columns` runs the jobs, either
-in a pool that calls `simulate_job`, or as `prepare_process_runs` says. `compare_document.py` summarises the columns.
+in a pool that calls `simulate_job`, or as `prepare_process_runs` says. `columns.py` makes the columns from the
+command's options, and `document.py` summarises their results.
 """
 
 from collections import deque
@@ -17,10 +18,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from chaosctl.analysis.history.files.folder import create_run_folder, safe_name
-from chaosctl.analysis.history.files.measurements import MeasuredMetric
 from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.experiment.model import Experiment
@@ -31,8 +31,8 @@ from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import slowdown_to_repeat
-from chaosctl.search.pool import JobFailure
-from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, plan_of
+from chaosctl.search.pool.local import JobFailure
+from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
 from chaosctl.support.errors import ExitCode, RunError, require_linux
 
@@ -57,37 +57,20 @@ class ColumnResult(SeedResult, kw_only=True):
 
     checked: tuple[str, ...] = ()
     """The checks and thresholds that passed or failed, and so were not unknown."""
-    lower_bounds: tuple[str, ...] = ()
-    """The metrics whose true value may be higher, such as the time of a recovery that the run did not see end."""
     windows: tuple[Window, ...] = ()
     """The availability over time."""
     is_disturbed: bool = False
     """Whether a busy machine changed the metrics."""
 
     @classmethod
-    def of_run(cls, seed: int, run: RunResult) -> "ColumnResult":
-        verdict, metrics = run.verdict, run.metrics
-        return cls(
-            seed=seed,
-            verdict=verdict.verdict,
-            as_expected=verdict.as_expected,
-            why=verdict.why,
-            is_suspected=verdict.is_suspected,
-            violated=verdict.violated,
-            checked=(
-                *(name for name, check in verdict.checks.items() if check.result != "unknown"),
-                *(threshold.metric for threshold in verdict.thresholds if threshold.result != "unknown"),
-            ),
-            metrics=flatten_metrics(metrics),
-            lower_bounds=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),
-            is_disturbed=bool(run.verdict.disturbance),
-            windows=tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS)),
-            folder=str(run.folder or ""),
-        )
-
-    @classmethod
-    def of_error(cls, seed: int, error: RunError) -> "ColumnResult":
-        return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error))
+    def of_run(cls, seed: int, run: RunResult) -> Self:
+        result = super().of_run(seed, run)
+        checks = [name for name, check in run.verdict.checks.items() if check.result != "unknown"]
+        thresholds = [threshold.metric for threshold in run.verdict.thresholds if threshold.result != "unknown"]
+        result.checked = (*checks, *thresholds)
+        result.windows = tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS))
+        result.is_disturbed = bool(run.verdict.disturbance)
+        return result
 
 
 FinishedJobs = Generator[tuple[ColumnJob, ColumnResult | JobFailure]]
@@ -153,18 +136,13 @@ class Comparison:
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
 
-        reproduced_failures = set()
-        for column in self.columns:
-            if column.expected_failure is not None and column.as_sweep().exit_code == ExitCode.PASSED:
-                reproduced_failures.add(column.expected_failure)
+        codes = {column: column.as_sweep().exit_code for column in self.columns}
+        reproduced = {column.expected_failure for column, code in codes.items() if code == ExitCode.PASSED} - {None}
 
-        codes = []
-        for column in self.columns:
-            code = column.as_sweep().exit_code
-            shows_remedy = code == ExitCode.REGRESSED and column.expected_failure in reproduced_failures
-            if not shows_remedy:
-                codes.append(code)
-        return ExitCode.worst(codes)
+        def shows_remedy(column: Column) -> bool:
+            return codes[column] == ExitCode.REGRESSED and column.expected_failure in reproduced
+
+        return ExitCode.worst([code for column, code in codes.items() if not shows_remedy(column)])
 
     def start_over(self, slowdown: float) -> None:
         """Discard the results so far, which cannot be compared with those at the new slowdown."""
@@ -239,11 +217,6 @@ def _jobs(comparison: Comparison) -> Iterator[ColumnJob]:
     for seed in comparison.seeds:
         for index, experiment_toml in enumerate(experiment_tomls):
             yield ColumnJob(index, experiment_toml, seed)
-
-
-def _is_lower_bound(measured: MeasuredMetric) -> bool:
-    """Return whether the run ended before the event that this metric waits for."""
-    return any(value.is_lower_bound for value in measured.values)
 
 
 def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *, may_start_over: bool) -> FinishedJobs:
