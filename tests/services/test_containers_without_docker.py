@@ -29,8 +29,10 @@ def containers_with(monkeypatch):
     monkeypatch.setattr(project, "connect_to_engine", MagicMock)
     monkeypatch.setattr(project, "this_owner", lambda: owner)
 
-    def prepare(**settings):
-        original = ComposeProject({"api": ComposeService("api", settings, mounts=[])}, settings={})
+    def prepare(project_secrets=(), **settings):
+        original = ComposeProject(
+            {"api": ComposeService("api", settings, mounts=[])}, {"secrets": dict(project_secrets)}
+        )
         monkeypatch.setattr(project, "read_project", lambda _files, _variables: original)
         return project.Containers(SAVED_SYSTEM, omitted_folders=[])
 
@@ -57,6 +59,14 @@ def test_the_secret_in_a_build_argument_is_masked(containers_with, name):
     containers_with(build={"args": {name: "sk_test_4eC39", "UNSET_KEY": None}})
 
     assert "sk_test_4eC39" not in mask("RUN ./configure sk_test_4eC39")
+
+
+@pytest.mark.parametrize("definition", [{"file": "token.txt"}, {"environment": "NPM", "content": "npm_7Hq2x"}])
+def test_a_secret_that_only_a_build_uses_is_masked(containers_with, definition):
+    Path("token.txt").write_text("npm_7Hq2x\n")
+    containers_with(project_secrets={"npm": definition}, build={"secrets": [{"source": "npm"}]})
+
+    assert "npm_7Hq2x" not in mask("npm error 401: npm_7Hq2x is invalid")
 
 
 def test_the_end_of_a_secret_is_masked_where_an_error_cuts_the_output_of_docker(monkeypatch):

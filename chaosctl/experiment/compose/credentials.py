@@ -42,6 +42,9 @@ def hide_project_secrets(project: ComposeProject) -> Callable[[str], str]:
     for service in project.services.values():
         for label, value in _secrets(service):
             hide(value, label)
+    for name, text in project.secret_texts().items():
+        if "\0" not in text:  # A variable cannot hold a NUL.
+            hide(text.strip(), name)
     return hide
 
 
@@ -67,8 +70,3 @@ def _secrets(service: ComposeService) -> Iterator[tuple[str, str]]:
     for text in (*service.environment.values(), *command.split(), *map("=".join, build_arguments)):
         for pattern in EMBEDDED_SECRETS:
             yield from (("password", unquote(match["value"].strip("\"'"))) for match in pattern.finditer(text))
-
-    for secret in service.settings.get("secrets", ()):
-        target = os.path.join("/run/secrets", secret.get("target") or secret["source"])
-        if "\0" not in (text := service.read_mounted_file(target).strip()):  # A variable cannot hold a NUL.
-            yield secret["source"], text

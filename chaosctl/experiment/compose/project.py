@@ -111,6 +111,13 @@ class ComposeProject(msgspec.Struct, frozen=True):
     services: dict[str, ComposeService]
     settings: Settings
 
+    def secret_texts(self) -> dict[str, str]:
+        """Return the content of each of its `secrets` by name, whether a container uses it or a build."""
+        return {
+            name: _read_small_file(Path(secret["file"])) if "file" in secret else secret.get("content", "")
+            for name, secret in self.settings.get("secrets", {}).items()
+        }
+
 
 def is_compose_file(file: Path) -> bool:
     return file.suffix in (".yaml", ".yml")
