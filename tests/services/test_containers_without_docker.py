@@ -44,6 +44,25 @@ def test_a_saved_experiment_is_refused_if_its_compose_file_now_reaches_real_data
         containers_with(volumes_from=["container:real-db"])
 
 
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("cap_add", "ALL"),
+        ("cap_add", "SYS_ADMIN"),
+        ("cap_add", "cap_sys_module"),
+        ("cap_add", "NET_ADMIN"),
+        ("security_opt", "systempaths=unconfined"),
+    ],
+)
+def test_a_privilege_that_reaches_beyond_the_container_is_refused(containers_with, key, value):
+    with pytest.raises(RunError, match=f"has `{key}: {value}`"):
+        containers_with(**{key: [value]})
+
+
+def test_capabilities_that_stay_inside_the_container_are_accepted(containers_with):
+    containers_with(cap_drop=["ALL"], cap_add=["CAP_CHOWN", "setuid", "IPC_LOCK"], security_opt=["no-new-privileges"])
+
+
 def test_a_run_leaves_no_folder_whose_random_name_a_later_run_could_get(containers_with):
     containers = containers_with()
     containers.project.socket_folder.mkdir()

@@ -45,6 +45,16 @@ HOST_KEYS = ("network_mode", "pid", "ipc")
 
 PRIVILEGE_KEYS = ("privileged", "devices", "use_api_socket", "provider")
 
+HARMLESS_CAPABILITY = re.compile(
+    r"(CAP_)?(AUDIT_WRITE|CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|MKNOD|NET_BIND_SERVICE|NET_RAW|SET(FCAP|GID|PCAP|UID)"
+    r"|SYS_CHROOT|IPC_LOCK|SYS_NICE|SYS_PTRACE|SYS_RESOURCE)",
+    re.IGNORECASE,
+)
+"""Docker's defaults, and four that concern only the container's own processes.
+
+With others, a container could reach this machine (SYS_ADMIN), or undo its anchor's rules and call out (NET_ADMIN).
+"""
+
 
 def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Add the services of the Compose project to a parsed file, if it names one. Raises BadInput."""
@@ -134,6 +144,11 @@ def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterato
         if re.match("host|container:|service:", settings.get(key, "")):
             yield f"has `{key}: {settings[key]}`"
     yield from (f"has `{key}`" for key in PRIVILEGE_KEYS if settings.get(key))
+    yield from (
+        f"has `cap_add: {name}`" for name in settings.get("cap_add", ()) if not HARMLESS_CAPABILITY.fullmatch(name)
+    )
+    # This option lets a container write to /proc/sys, and so start programs on this machine.
+    yield from (f"has `security_opt: {text}`" for text in settings.get("security_opt", ()) if "systempaths" in text)
     yield from (f"has the volumes of {name}" for name in settings.get("volumes_from", ()) if "container:" in name)
 
     external = {name for name, volume in project.settings.get("volumes", {}).items() if (volume or {}).get("external")}
