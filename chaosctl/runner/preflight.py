@@ -28,7 +28,7 @@ from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.key_value import KeyValueOptions
 from chaosctl.runner.workloads.maelstrom import GSet
 from chaosctl.runner.workloads.workload import Invocation, Workload
-from chaosctl.services.adapter.http.exchange import Expectation, Shape
+from chaosctl.services.adapter.http.preflight import Expectation, Shape
 from chaosctl.support.errors import RunError
 from chaosctl.support.text import as_sentence
 

@@ -16,8 +16,8 @@ from uuid import UUID
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.adapter.http.exchange import RequestTemplate
 from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES
+from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.http.session import MAX_REDIRECTS
 from chaosctl.services.servers.system import Indeterminate, Refused
 from tests.services.fake_http import HANG_UP, RawHandler, create_driver, serve

@@ -58,7 +58,11 @@ class ProblemReport(msgspec.Struct, tag_field="type", tag="problem"):
     what: str = ""
 
 
-_decode_report = msgspec.json.Decoder(EventReport | SyncReport | PointReport | ProblemReport).decode
+class OnceReport(msgspec.Struct, tag_field="type", tag="once_ended"):
+    """An adapter has run all programs with `once` that it was given."""
+
+
+_decode_report = msgspec.json.Decoder(EventReport | SyncReport | PointReport | ProblemReport | OnceReport).decode
 
 
 class NodeListener:
@@ -108,6 +112,8 @@ class NodeListener:
                 self._on_point(node, report)
             case ProblemReport():
                 self._journal.event(NodeProblem, node=node, why=report.what)
+            case OnceReport():
+                self._members.by_name[node].has_run_once_programs = True
 
     def _on_event(self, node: str, report: EventReport) -> None:
         event = EventRow(

@@ -91,6 +91,7 @@ class Member(msgspec.Struct):
     leads: tuple[int, int] | None = None
     """The term in which it claims to lead, and since when. Only faults use this; checks read the recording."""
     is_init_overdue: bool = False
+    has_run_once_programs: bool = False
     pending_restart: PendingRestart | None = None
     started_ns: int = 0
     error_exits: deque[ErrorExit] = msgspec.field(default_factory=partial(deque, maxlen=MAX_REMEMBERED_EXITS))

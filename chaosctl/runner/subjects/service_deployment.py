@@ -15,6 +15,7 @@ from chaosctl.runner.drivers import Driver, Steps
 from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.subjects.deployment import Deployment, Parts
 from chaosctl.runner.trials.driver import Search
+from chaosctl.services.adapter.instructions import once_node
 from chaosctl.services.linux.packets import PacketNetwork
 from chaosctl.services.linux.tcp_proxy import TcpProxy
 from chaosctl.support.units import to_ns
@@ -55,8 +56,15 @@ class ServiceDeployment(Deployment):
         await self._carrier.prepare_start(ready_nodes)
 
     async def _start_group(self, nodes: list[str]) -> None:
-        """Also wait for containers that exit at first, and rely on their `restart`."""
+        """Begin with the node that runs the `once` programs. Wait for containers that rely on their `restart`."""
         clock = self.parts.clock
+        failed = self.parts.members.start_failures
+        if (first := once_node(self.parts.experiment.system)) and first in nodes:
+            self.parts.members.start(first)
+            member = self.parts.members.by_name[first]
+            await clock.wait_while(lambda: not member.has_run_once_programs and not failed)
+            nodes = [] if failed else [node for node in nodes if node != first]
+
         deadlines_ns = {
             node: clock.now_ns() + to_ns(service.start_timeout)
             for name, service in self.parts.experiment.system.services.items()
@@ -64,7 +72,6 @@ class ServiceDeployment(Deployment):
             if service.container and service.container.restarts
         }
         await super()._start_group(nodes)
-        failed = self.parts.members.start_failures
 
         def may_still_start(node: str) -> bool:
             return node in deadlines_ns and clock.now_ns() < deadlines_ns[node]

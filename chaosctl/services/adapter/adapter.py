@@ -6,6 +6,8 @@ To the runner, the adapter is an ordinary node that speaks Maelstrom's protocol.
 ready, and ends when the service ends. A crash kills it together with the service, and a restart begins a new adapter.
 A pause stops only the service.
 
+One node first runs the programs with `once`, such as a migration. The runner starts the others when it reports that.
+
 A graceful stop has three steps, so that every request that fails meanwhile is the service's doing and not the
 adapter's:
 
@@ -29,7 +31,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.node.event import TERMINATED
+from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
 from chaosctl.node.host import read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
 from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
@@ -42,12 +44,12 @@ from chaosctl.services.linux.power_cut import can_lose_power, restore_power, syn
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.tcp_table import has_listener
 from chaosctl.services.servers.queries import QueryRequest
-from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, Refused
 from chaosctl.support.errors import SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
 
 POLL_S = 0.02
-
+LEADER_POLL_S = 0.1
 
 JsonObject = dict[str, Any]
 
@@ -75,21 +77,22 @@ def main() -> None:
 
     programs = ServicePrograms()
     driver = SystemDriver(instructions, abort_run)
+    output = _Output(instructions.node.name, incarnation)
+    if is_first_start:
+        driver.run_once_programs()
+        output.report_once_ended()
+
     if commands := driver.commands():  # There are none if the user runs the service, and gives only its `endpoints`.
         _wait_for_free_ports(instructions)
-        programs.start(commands, driver.system)
-        if driver.container:
-            driver.container.forward_ports()
-            programs.send_sigterm = driver.container.terminate
+        programs.start(commands, driver.system, driver.container)
         _wait_until_ready(driver, instructions.start_timeout, needs_setup=is_first_start)
         if can_lose_power(data_folder) and is_first_start:
             sync_disk(data_folder)  # A power cut must not undo the initial setup.
 
     init = msgspec.json.decode(sys.stdin.buffer.readline())
-    output = _Output(init["body"]["node_id"], incarnation)
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
-        threading.Thread(target=driver.watch_leader, args=(output.report,), daemon=True).start()
+        threading.Thread(target=_watch_leader, args=(driver, output), daemon=True).start()
     _serve(driver, programs, output, instructions.timeout)
 
 
@@ -191,6 +194,38 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
     return reply
 
 
+def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
+    """Report when this node begins or ceases to lead, and when it stops or resumes answering as the leader.
+
+    A *term* is the number of a period of leadership, as in Raft. The node is asked every `LEADER_POLL_S`:
+
+        the node answers    None    3                no answer    3            None
+        we report                   became leader    silent       confirmed    stepped down
+    """
+    became_leader, stepped_down = LEADER_EVENTS
+    last_term = None  # None while it does not lead.
+    was_silent = False
+    while True:
+        try:
+            term = driver.term_led()
+            is_silent = False
+        except (Refused, Indeterminate):
+            term = last_term  # A leader that does not answer may still lead.
+            is_silent = True
+
+        if term != last_term:
+            if last_term is not None:
+                output.report(stepped_down, last_term)
+            if term is not None:
+                output.report(became_leader, term)
+        elif term is not None and is_silent != was_silent:
+            output.report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, term)
+
+        last_term = term
+        was_silent = is_silent
+        time.sleep(LEADER_POLL_S)
+
+
 class _Output:
     """Takes messages from any thread.
 
@@ -223,6 +258,9 @@ class _Output:
         event_id = f"{self._node}/{self._incarnation}/{next(self._event_numbers)}"
         fields = {} if term is None else {"term": term}
         self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
+
+    def report_once_ended(self) -> None:
+        self._send(RUNNER, {"type": "once_ended"})
 
     def close(self) -> None:
         """Wait until all messages so far are written."""

@@ -14,7 +14,6 @@ A *client* is what `System.connect` returns, such as a database connection. Clie
 import inspect
 import sys
 import threading
-import time
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -24,12 +23,11 @@ from typing import Any, NoReturn
 import msgspec
 
 from chaosctl.experiment.placeholders import as_literal
-from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
-from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, Refused, ServerNode, System, load_system
+from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System, load_system
 from chaosctl.support.masking import expand, mask
 from chaosctl.support.user_code import is_user_file
 
@@ -47,8 +45,6 @@ The client library of a database may raise them too when a fault breaks its conn
 
 CONDITIONAL_OPERATIONS = ("cas", "acquire", "transfer")
 """A healthy server refuses these when their condition does not hold."""
-
-LEADER_POLL_S = 0.1
 
 Client = Any
 """Whatever `System.connect` returns."""
@@ -126,6 +122,10 @@ class SystemDriver:
 
     # Starting the node
 
+    def run_once_programs(self) -> None:
+        with self._classifying_errors(self.system.run_once_programs, always_abort=True):
+            self.system.run_once_programs()
+
     def commands(self) -> list[list[str]]:
         """Return the commands that start the node."""
         if self.container:
@@ -188,38 +188,7 @@ class SystemDriver:
         partial_file.write_bytes(msgspec.json.encode(result))
         partial_file.rename(request.file)
 
-    def watch_leader(self, report: Callable[[str, int], None]) -> NoReturn:
-        """Report when this node begins or ceases to lead, and when it stops or resumes answering as the leader.
-
-        A *term* is the number of a period of leadership, as in Raft. The node is asked every `LEADER_POLL_S`:
-
-            the node answers    None    3                no answer    3            None
-            we report                   became leader    silent       confirmed    stepped down
-        """
-        became_leader, stepped_down = LEADER_EVENTS
-        last_term = None  # None while it does not lead.
-        was_silent = False
-        while True:
-            try:
-                term = self._term_led()
-                is_silent = False
-            except (Refused, Indeterminate):
-                term = last_term  # A leader that does not answer may still lead.
-                is_silent = True
-
-            if term != last_term:
-                if last_term is not None:
-                    report(stepped_down, last_term)
-                if term is not None:
-                    report(became_leader, term)
-            elif term is not None and is_silent != was_silent:
-                report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, term)
-
-            last_term = term
-            was_silent = is_silent
-            time.sleep(LEADER_POLL_S)
-
-    def _term_led(self) -> int | None:
+    def term_led(self) -> int | None:
         """Return the term in which this node leads, or None if it does not lead. Raises Refused or Indeterminate."""
         term = self._call_with_client(self._idle_own_clients, self.system.term_led)
         if isinstance(term, bool) or not isinstance(term, int | None):

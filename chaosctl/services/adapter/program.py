@@ -1,38 +1,36 @@
 """The `System` for one replica of the user's program: an HTTP service, or a worker without a port.
 
-It adds to `HttpService` what an application of several services needs:
+A server has a class of its own. For a program, this class does what the service's table in the experiment file says:
 
-- A service with `once = true`, such as a migration, runs to its end on one node before any program starts.
-- With effects, operations can have any name, such as "order". Each returns the ID under which its effects must appear.
-- The requests of a scenario are passed on as they are.
-- Queries read those effects, with a GET request or a command.
+    start, files, once        how it starts (commands.py)
+    ready, setup, leader      the adapter's own requests
+    operations                the requests of clients (http/operations.py)
+    get, command              the queries of `[expect]`
 """
 
-from __future__ import annotations
-
 import os
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from http import HTTPStatus
 from pathlib import Path
+from typing import ClassVar
 
 import msgspec
 
 from chaosctl.experiment.config_files import write_filled
-from chaosctl.experiment.placeholders import PlaceholderValues, fill, fill_text
+from chaosctl.experiment.placeholders import fill_text
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.adapter.http.exchange import APPLICATION_OPERATION, RequestTemplate
-from chaosctl.services.adapter.http.json_paths import parse_body, suggest_path, value_at
-from chaosctl.services.adapter.http.messages import RelayedRequest
-from chaosctl.services.adapter.http.options import HttpOptions
-from chaosctl.services.adapter.http.service import HttpService, Operation
+from chaosctl.services.adapter.commands import Command, fill_command, node_values
+from chaosctl.services.adapter.http.json_paths import ids_or_count_at, parse_body, value_at
+from chaosctl.services.adapter.http.messages import Response
+from chaosctl.services.adapter.http.operations import Operation, Operations, OwnOperations, StandardOperations
+from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.linux.process_tree import descendants
 from chaosctl.services.linux.tcp_table import has_tcp_socket
 from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery
-from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System
 
 MAX_SILENT_START_S = 5.0
 """A program without a `ready` URL counts as ready after this time, even if we have seen no socket of it.
@@ -40,79 +38,165 @@ MAX_SILENT_START_S = 5.0
 We only poll for sockets, so we can miss a worker that closes each connection at once.
 """
 
-POLL_S = 0.05
+LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
 
-class OncePrograms(msgspec.Struct, frozen=True):
-    """Programs that run to their end, one after the other."""
+class OnceProgram(msgspec.Struct, frozen=True):
+    """A service with `once = true`, such as a migration. The runner gives it to one node only."""
 
-    commands: list[Command]
+    command: Command
     files: dict[str, str]
-    """Their configuration files, as in `ProgramOptions`."""
-    node: str
-    """The node that runs them."""
-    done_file: str
-    """Appears when all have succeeded. The other nodes wait for it, and no restart runs the programs again."""
-
-    def run_or_await(self, node: str, values: PlaceholderValues) -> None:
-        """Return when all have succeeded. Raises Refused if one fails."""
-        while not Path(self.done_file).exists():
-            if node == self.node:
-                _write_files(self.files, values)
-                for command in self.commands:
-                    sys.stderr.write(command.run(values))
-                Path(self.done_file).touch()
-            time.sleep(POLL_S)
+    """As in `ProgramOptions`."""
 
 
 class ProgramOptions(HttpOptions, frozen=True):
     """The keys of `ServiceTable` for one replica. `ready` is empty for a worker."""
 
-    once: OncePrograms | None = None
-    once_ready: OncePrograms | None = None
-    """The programs whose `after` names this one."""
-    files: dict[str, str] = msgspec.field(default_factory=dict)
+    start: list[str] = []
+    """The words of its command. Empty if the user runs the service."""
+    folder: str | None = None
+    environment: dict[str, str] = {}
+    files: dict[str, str] = {}
     """The template of each configuration file, by its name in the data folder."""
+    member: str = "{address}"
+    """How placeholders such as `{peers:7000}` write each node."""
+    addresses: dict[str, str] = {}
+    """The values of placeholders for other services, such as `{db:5432}`."""
+    once_before_start: list[OnceProgram] = []
+    once_before_setup: list[OnceProgram] = []
+    """Those whose `after` names this program."""
 
 
-class Program(HttpService):
-    """Starts the program, sends it the operations of a standard workload, and runs `get` and `command` queries."""
+class Program(System):
+    """A program that gets the operations of a standard workload. Its one client is an `HttpSession`."""
 
     Options = ProgramOptions
     options: ProgramOptions
-    _first_asked_s: float | None = None
-    """When `is_ready` was first called, on the monotonic clock. The program had just started then."""
+    max_clients: ClassVar[int] = 1024
+    operations_class: ClassVar[type[Operations]] = StandardOperations
+
+    def __init__(self, node: ServerNode, options: ProgramOptions, timeout: float) -> None:
+        super().__init__(node, options, timeout)
+        self._values = node_values(node, options.member) | options.addresses
+        self.environment = {name: fill_text(text, self._values) for name, text in options.environment.items()}
+        self.working_folder = options.folder and fill_text(options.folder, self._values)
+        self._session = HttpSession(options, self._values, timeout)
+        self._operations = self.operations_class(options)
+        self._due_before_setup = options.once_before_setup  # Empty once they have run, since `setup` may be repeated.
+        self._first_asked_s: float | None = None  # When `is_ready` was first called: the program had just started.
 
     # Starting the node
 
+    def run_once_programs(self) -> None:
+        """Raises Refused if one fails."""
+        if self.options.once_before_start:
+            self._write_files(self.options.files)
+            self._run_once(self.options.once_before_start)
+
     def start(self) -> list[list[str]]:
-        """Return the command of the program, after the `once` programs have ended. Raises Refused if one fails."""
-        _write_files(self.options.files, self._node_values)
-        if self.options.once:
-            self.options.once.run_or_await(self.node.name, self._node_values)
-        return super().start()
+        """Return the command of the program; none if it already runs."""
+        self._write_files(self.options.files)
+        command = fill_command(self.options.start, self._values, self.node, self.options.member)
+        return [command] if command else []
+
+    def connect(self) -> HttpSession:
+        """Return the one session that all threads share, with its login and its cookies."""
+        return self._session
+
+    def _run_once(self, programs: list[OnceProgram]) -> None:
+        for program in programs:  # All files first, because the programs share them.
+            self._write_files(program.files)
+        for program in programs:
+            sys.stderr.write(program.command.run(self._values))
+
+    def _write_files(self, templates: dict[str, str]) -> None:
+        for name, template in templates.items():
+            write_filled(template, Path(self.node.folder, name), self._values)
+
+    # The setup, and whether the node is ready or leads
 
     def setup(self, session: HttpSession) -> None:
-        """Run the programs with `after`, and then send the `setup` requests."""
-        if programs := self.options.once_ready:
+        """Run the programs with `after`, and send each `setup` request once.
+
+        Raises Refused or Indeterminate while the service does not answer yet. Any later failure is NOT_SUPPORTED, which
+        ends the run: the step may have had an effect, so a second try could only mislead.
+        """
+        if self._due_before_setup:
             self._require_answer(session)
             session.close()  # A single-threaded server must be free for them.
             try:
-                programs.run_or_await(self.node.name, self._node_values)
+                self._run_once(self._due_before_setup)
             except Refused as error:
-                raise Refused(str(error), ErrorCode.NOT_SUPPORTED) from error  # Nobody tries it again.
-        super().setup(session)
+                raise Refused(str(error), ErrorCode.NOT_SUPPORTED) from error
+            self._due_before_setup = []
+        if self.options.setup:
+            self._require_answer(session)
+        for index, request in enumerate(self.options.setup):
+            self._send_setup(session, request, toml_key=f"{self.options.table}.setup[{index}]")
+
+    def _require_answer(self, session: HttpSession) -> None:
+        response = session.get_ready_url(self._values)
+        # The setup may begin once the service answers. A demand to log in is such an answer, and we cannot log in
+        # first, because the setup may be what creates the account.
+        if not self._shows_readiness(response) and response.status not in LOGIN_REQUIRED_STATUSES:
+            raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
 
     def is_ready(self, session: HttpSession) -> bool:
-        """Ask `ready`. A program without it is ready when it listens or connects."""
-        if self.options.ready:
-            return super().is_ready(session)
+        """Ask `ready`, and raise Refused unless the node can serve. A worker is ready when it listens or connects."""
+        if not self.options.ready:
+            return self._has_worker_started()
+        response = session.get_ready_url(self._values)
+        if self._should_log_in(response):
+            response = session.get_ready_url(session.logged_in_values())
+        # Close our idle connection. A single-threaded server would otherwise serve only that, and not its peers, which
+        # may need it in order to start.
+        session.close()
+        if not self._shows_readiness(response):
+            raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
+        return True
+
+    def _has_worker_started(self) -> bool:
         self._first_asked_s = self._first_asked_s or time.monotonic()
         container = self.node.container
         has_socket = container.has_tcp_socket() if container else has_tcp_socket(descendants(os.getpid()))
         return has_socket or time.monotonic() - self._first_asked_s > MAX_SILENT_START_S
 
-    # Queries
+    def _shows_readiness(self, response: Response) -> bool:
+        """Return whether `ready` has answered 2xx. If it names no page, a redirect or "not found" will do too."""
+        names_page = not self.options.ready.endswith("}")
+        return response.is_2xx or (not names_page and response.status < HTTPStatus.INTERNAL_SERVER_ERROR)
+
+    def _send_setup(self, session: HttpSession, request: RequestTemplate, toml_key: str) -> None:
+        timeout_s = self.options.setup_timeout
+        try:
+            response = session.send_slow(request, self._values, timeout_s)
+            if self._should_log_in(response):
+                response = session.send_slow(request, session.logged_in_values(), timeout_s)
+            session.secret_exchange(toml_key, request, response).raise_unless_accepted()
+        except (Refused, Indeterminate) as error:
+            raise Refused(f"{toml_key}: {str(error).removeprefix(f'{toml_key}: ')}", ErrorCode.NOT_SUPPORTED) from error
+
+    def _should_log_in(self, response: Response) -> bool:
+        return response.status in LOGIN_REQUIRED_STATUSES and self.options.login is not None
+
+    def term_led(self, session: HttpSession) -> int | None:
+        """Return this node's term, the number of its period of leadership, or None if the `leader` request fails."""
+        request = self.options.leader
+        assert request is not None, "the driver asks only a service that tells who leads"
+        values = session.logged_in_values()
+        response = session.send(request, values, max_redirects=0)  # A follower may redirect to the leader.
+        document = parse_body(response.body)
+        if not response.is_2xx or not request.is_success(document, values):
+            return None
+        if not request.answer:
+            return 0  # The service has no terms.
+        term = value_at(document, request.answer)
+        return term if isinstance(term, int) else None
+
+    # Operations and queries
+
+    def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
+        return self._operations.perform, [operation]
 
     def query(self, session: HttpSession, query: HttpQuery | CommandQuery) -> list[object]:
         """Return the values in the response to a GET request, or the lines that a command prints."""
@@ -130,7 +214,7 @@ class Program(HttpService):
             environment=self.options.environment,
             timeout_s=MAX_QUERY_S,
         )
-        lines = command.run(self._node_values).splitlines()
+        lines = command.run(self._values).splitlines()
         return [line.strip() for line in lines if line.strip()]
 
     def _query_http(self, session: HttpSession, url_path: str, json_path: str) -> list[object]:
@@ -138,7 +222,7 @@ class Program(HttpService):
         summary = f"GET {url_path}: {session.describe(response)}"
         if not response.is_2xx:
             raise Refused(summary)
-        values = _ids_or_count_at(parse_body(response.body), json_path)
+        values = ids_or_count_at(parse_body(response.body), json_path)
         if values is None:
             raise Refused(f'{summary} has no IDs or number at "{json_path}". Set `answer`, such as "orders.*.id".')
         return values
@@ -147,132 +231,11 @@ class Program(HttpService):
 class ProgramWithEffects(Program):
     """A program whose operations have any name, and are judged by their effects."""
 
+    operations_class = OwnOperations
+
     def value_field(self, operation: str) -> str:  # noqa: ARG002 - the same for all.
         return "id"
 
     def is_read_only(self, operation: str) -> bool:  # noqa: ARG002
         """Return False for every operation: even one called "audit" must have effects."""
         return False
-
-    def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
-        return (self._relay if "file" in operation else self._perform_with_effects), [operation]
-
-    def _relay(self, session: HttpSession, operation: Operation) -> str:
-        """Send the request in the operation's `file`, and write the response to its `response_file`.
-
-        They come in files because they may be long, and because their cookies must stay out of the message log.
-        """
-        try:
-            request = msgspec.msgpack.decode(Path(operation["file"]).read_bytes(), type=RelayedRequest)
-        except FileNotFoundError:
-            raise Refused("the client had given up") from None
-        try:
-            response = session.relay(request)
-        except Indeterminate as error:  # Its text has the whole URL, which may have a token.
-            raise Indeterminate(f"no answer: {error.__cause__}") from error
-        if Path(operation["file"]).exists():
-            Path(operation["response_file"]).write_bytes(msgspec.msgpack.encode(response))
-        if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-            raise Indeterminate(f"status {response.status}")
-        if response.status >= HTTPStatus.BAD_REQUEST:
-            is_usual = operation["refusals"] is None or response.status in operation["refusals"]
-            is_outage = response.is_outage or not is_usual
-            raise Refused(f"status {response.status}", None if is_outage else ErrorCode.PRECONDITION_FAILED)
-        return str(operation["id"])
-
-    def _perform_with_effects(self, session: HttpSession, operation: Operation) -> str:
-        """Send an operation, and return the ID under which its effects must appear."""
-        exchange = self._send_operation(session, operation)
-        # The user chooses the names, so an operation called "transfer" must not get the rules of the bank workload.
-        exchange = msgspec.structs.replace(exchange, name=APPLICATION_OPERATION)
-        # Before the run, the runner tries each operation without faults. An error in this preflight means that the
-        # experiment file is wrong, so a 401 or a missing ID is reported as such a mistake.
-        is_preflight = "preflight" in operation
-        if not is_preflight:
-            self._raise_if_logged_out(exchange)
-        exchange.raise_for_status()
-        exchange.raise_for_body()
-
-        path = exchange.request.answer
-        # The service chooses the ID if `answer` says where to find it. Otherwise it is the `{id}` that we sent.
-        effect_id = value_at(exchange.document, path) if path else operation["id"]
-        if _is_id(effect_id):
-            return str(effect_id)
-        hint = suggest_path(exchange.document, path, _is_id)
-        why = f'{exchange.summary} has no ID at "{path}".{hint}'
-        if is_preflight:
-            raise Refused(why, ErrorCode.NOT_SUPPORTED)
-        raise Indeterminate(why)
-
-
-class Command(msgspec.Struct, frozen=True):
-    """A program that runs to its end. Errors call it `name`.
-
-    A failure becomes one line for the user, such as "migrate failed with status 1: ERROR: relation exists".
-    """
-
-    name: str
-    words: list[str]
-    """The program and its arguments, with placeholders."""
-    folder: str | None
-    environment: Mapping[str, str]
-    timeout_s: float
-
-    def run(self, values: PlaceholderValues) -> str:
-        """Fill in the placeholders, and return what the program prints. Raises Refused if it fails.
-
-        Its stderr goes to this node's log.
-        """
-        variables = {name: fill_text(text, values) for name, text in self.environment.items()}
-        try:
-            result = subprocess.run(
-                [fill_text(word, values) for word in self.words],
-                cwd=fill(self.folder, values),
-                env=os.environ | variables,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                errors="replace",
-                timeout=self.timeout_s,
-                check=False,
-            )
-        except subprocess.TimeoutExpired as error:
-            raise Refused(f"{self.name} did not end within {self.timeout_s:g} s.") from error
-        except OSError as error:
-            raise Refused(f"{self.name} cannot start: {error.strerror}.") from error
-
-        sys.stderr.write(result.stderr)
-        if result.returncode:
-            why = _last_error(result.stdout + result.stderr)
-            raise Refused(f"{self.name} failed with status {result.returncode}: {why}")
-        return result.stdout
-
-
-def _write_files(templates: dict[str, str], values: PlaceholderValues) -> None:
-    for name, template in templates.items():
-        write_filled(template, Path(str(values["data"]), name), values)
-
-
-def _ids_or_count_at(document: object, path: str) -> list[object] | None:
-    """Return the IDs in a list, or one integer such as the length of a queue. Return None for anything else.
-
-    In the path "orders.*.id", `*` means each item of the list at "orders".
-    """
-    list_path, _, item_path = path.partition("*")
-    selected = value_at(document, list_path.strip("."))
-    if isinstance(selected, list):
-        ids = [value_at(item, item_path.strip(".")) for item in selected]
-        return ids if all(map(_is_id, ids)) else None
-    return [selected] if type(selected) is int else None
-
-
-def _is_id(value: object) -> bool:
-    return type(value) in (int, str)
-
-
-def _last_error(output: str) -> str:
-    """Return the last line that names an error, or else the last line. Indented lines belong to a stack trace."""
-    lines = output.strip().splitlines()
-    for line in reversed(lines):
-        if "error" in line.lower() and not line.startswith(" "):
-            return line
-    return lines[-1] if lines else "no output"

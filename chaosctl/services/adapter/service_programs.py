@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from chaosctl.node.host import SETTINGS_VARIABLE
+from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.process_tree import descendants
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX, SERVICE_EXIT_PREFIX
@@ -42,19 +43,22 @@ class ServicePrograms:
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         self._processes: list[Process] = []
         self._is_terminating = False
-        self.send_sigterm: Callable[[], None] = self._terminate_processes
+        self._container: AttachedContainer | None = None
 
-    def start(self, commands: list[list[str]], system: System) -> None:
+    def start(self, commands: list[list[str]], system: System, container: AttachedContainer | None) -> None:
         """Start the programs, in the folder and with the environment that the system asks for."""
+        self._container = container
         self._processes = [_start_process(command, system) for command in commands]
         for process in self._processes:
             threading.Thread(target=self._exit_when_ended, args=(process,), daemon=True).start()
+        if container:
+            container.forward_ports()
 
     def terminate(self, when_ended: Callable[[], None]) -> None:
         """Stop the programs in the background, like a container: SIGTERM, then SIGKILL for any remaining children."""
 
         def stop_all() -> None:
-            self.send_sigterm()
+            self._send_sigterm()
             for process in self._processes:
                 process.wait()
             _kill_descendants()
@@ -63,7 +67,10 @@ class ServicePrograms:
         self._is_terminating = True
         threading.Thread(target=stop_all, daemon=True).start()
 
-    def _terminate_processes(self) -> None:
+    def _send_sigterm(self) -> None:
+        if self._container:
+            self._container.terminate()  # Our child only attaches to it.
+            return
         for process in self._processes:
             process.terminate()
 

@@ -209,7 +209,10 @@ class System:
         """Return the values of a query in `[expect]`. queries.py has a type for each kind in `queries`."""
         raise NotImplementedError
 
-    # How the adapter finds and interprets operations. Only HTTP services override these.
+    # What only the user's programs override (adapter/program.py).
+
+    def run_once_programs(self) -> None:
+        """Run the services with `once` that this node is given. Called before its first `start`."""
 
     def method_for(self, operation: dict[str, Any]) -> tuple[Callable[..., Any], list[Any]]:
         """Return the method that does a client's request, and its arguments after the client."""

@@ -40,7 +40,6 @@ MAX_FIRST_ANSWER_MS = 50
 
 TRANSPORT_ERRORS = (OSError, ValueError)
 
-
 MAX_READ_BYTES = 64 * 1024
 MICROSECONDS_PER_SECOND = 1_000_000
 
@@ -48,23 +47,21 @@ MICROSECONDS_PER_SECOND = 1_000_000
 class HttpClient:
     """Sends requests from any thread, on the connection that was used last.
 
-    `hostname` is the name that certificates must have, if that is not the host of the URL.
+    `hostname` is the name that certificates must have, if that is not the host of the URL. Without `cookies`, the
+    client ignores those that it gets.
     """
 
     def __init__(
-        self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None, *, keeps_cookies: bool = True
+        self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None, cookies: Cookies | None = None
     ) -> None:
-        self._keeps_cookies = keeps_cookies
         self._timeout_s = timeout_s
         self._ca_file = ca_file
         self._hostname = hostname
+        self._cookies = cookies
         self._lock = threading.Lock()
         self._idle: dict[str, list[_Connection]] = defaultdict(list)
         # By origin: how many new connections are still waiting for their first answer after MAX_FIRST_ANSWER_MS.
         self._unserved_connections: Counter[str] = Counter()
-        self._cookies = CookieJar()
-        self.cookie_values: list[str] = []
-        """The current cookies, which callers mask in error messages. Changed in place: `with_timeout` shares it."""
 
     def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None) -> Response:
         """Send one request, and return the response.
@@ -76,8 +73,12 @@ class HttpClient:
         origin = f"{parts.scheme}://{parts.netloc}"
         target = url[len(origin) :] or "/"
         _credentials, _, host = parts.netloc.rpartition("@")
+        all_headers = {"Host": host, "User-Agent": "chaosctl", "Accept-Encoding": "gzip"}
+        if self._cookies:
+            all_headers.update(self._cookies.header_for(url))
+        all_headers.update(headers)
         try:
-            request = encode_request(method, target, self._headers(url, host, headers), body)
+            request = encode_request(method, target, all_headers, body)
         except ValueError as error:
             raise Refused(f"{method} {url}: {error}") from error
 
@@ -89,16 +90,9 @@ class HttpClient:
             raise Indeterminate(f"{method} {url}: {error}") from error
         finally:
             self._release(origin, connection)
-        self._store_cookies(url, response.cookies)
+        if self._cookies and response.cookies:
+            self._cookies.store(url, response.cookies)
         return response
-
-    def with_timeout(self, timeout_s: float) -> HttpClient:
-        """Return a client with another timeout, which shares the cookies of this one."""
-        self.close()  # A single-threaded server must be free for it.
-        other = HttpClient(timeout_s, self._ca_file, self._hostname)
-        other._cookies = self._cookies
-        other.cookie_values = self.cookie_values
-        return other
 
     def close(self) -> None:
         """Close all idle connections."""
@@ -106,31 +100,6 @@ class HttpClient:
             for idle in self._idle.values():
                 while idle:
                     idle.pop().close()
-
-    # Headers and cookies
-
-    def _headers(self, url: str, host: str, request_headers: Mapping[str, str]) -> dict[str, str]:
-        headers = {"Host": host, "User-Agent": "chaosctl", "Accept-Encoding": "gzip"}
-        if self.cookie_values:
-            request = Request(url)
-            with self._lock:
-                self._cookies.add_cookie_header(request)
-            headers.update(request.unredirected_hdrs)
-        headers.update(request_headers)
-        return headers
-
-    def _store_cookies(self, url: str, cookies: list[str]) -> None:
-        """Put the values of Set-Cookie headers into the jar, which takes them only in the objects of urllib."""
-        if not cookies or not self._keeps_cookies:
-            return
-        headers = Message()
-        for cookie in cookies:
-            headers.add_header("Set-Cookie", cookie)
-        with self._lock, addinfourl(BytesIO(), headers, url) as response:
-            self._cookies.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
-            self.cookie_values[:] = [cookie.value or "" for cookie in self._cookies]
-
-    # Connections
 
     def _round_trip(self, origin: str, connection: _Connection, request: bytes) -> Response:
         """Send a request and return its response. Close the idle connections if they may be holding up the server."""
@@ -193,6 +162,34 @@ class HttpClient:
         finally:
             with self._lock:
                 self._unserved_connections[origin] -= 1
+
+
+class Cookies:
+    """The cookies that a service has set. Clients in any thread may share them."""
+
+    def __init__(self) -> None:
+        self._jar = CookieJar()  # It works only with the objects of urllib.
+        self._lock = threading.Lock()
+        self.values: list[str] = []
+        """Those of the current cookies, which callers mask in error messages."""
+
+    def header_for(self, url: str) -> dict[str, str]:
+        """Return the Cookie header of a request, or no header."""
+        if not self.values:
+            return {}
+        request = Request(url)
+        with self._lock:
+            self._jar.add_cookie_header(request)
+        return request.unredirected_hdrs
+
+    def store(self, url: str, cookies: list[str]) -> None:
+        """Take the values of the Set-Cookie headers of a response."""
+        headers = Message()
+        for cookie in cookies:
+            headers.add_header("Set-Cookie", cookie)
+        with self._lock, addinfourl(BytesIO(), headers, url) as response:
+            self._jar.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
+            self.values = [cookie.value or "" for cookie in self._jar]
 
 
 class _Connection:

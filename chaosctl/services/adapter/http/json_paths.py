@@ -55,6 +55,23 @@ def value_at(document: Any, path: str) -> object:
     return document
 
 
+def ids_or_count_at(document: object, path: str) -> list[object] | None:
+    """Return the IDs in a list, or one integer such as the length of a queue. Return None for anything else.
+
+    In the path "orders.*.id", `*` means each item of the list at "orders".
+    """
+    list_path, _, item_path = path.partition("*")
+    selected = value_at(document, list_path.strip("."))
+    if isinstance(selected, list):
+        ids = [value_at(item, item_path.strip(".")) for item in selected]
+        return ids if all(map(is_id, ids)) else None
+    return [selected] if type(selected) is int else None
+
+
+def is_id(value: object) -> bool:
+    return type(value) in (int, str)
+
+
 def suggest_path(document: object, wrong_path: str, fits: Callable[[object], bool]) -> str:
     """Return a hint that names the path most like `wrong_path` whose value fits, or "" if none fits."""
     candidates = list(islice(_all_paths(document), MAX_CANDIDATES))

@@ -1,11 +1,57 @@
-"""What the adapter of one node must know about the user's HTTP service.
+"""How to talk to one node of the user's HTTP service: the requests of the experiment file, and what they share.
 
-The runner derives these options from the service's table (`instructions.py`), and `HttpService` receives them.
-Texts are still templates, with placeholders such as `{listen:8080}` or `{key}`.
+The runner derives these options from the service's table (`instructions.py`). Texts are still templates, with
+placeholders such as `{listen:8080}` or `{key}`.
 """
 
-from chaosctl.services.adapter.http.exchange import RequestTemplate
+import json
+from functools import partial
+from urllib.parse import quote
+
+import msgspec
+
+from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill, fill_text, stands_alone
+from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
 from chaosctl.services.servers.system import SystemOptions
+
+
+class RequestTemplate(msgspec.Struct, frozen=True):
+    """A request of the experiment file with its placeholders, such as `{key}`, and how to read its response."""
+
+    method: str
+    path: str
+    body: object = None
+    headers: dict[str, str] = {}
+    answer: str = ""
+    """The JSON path of the operation's value. Empty for the whole body."""
+    missing: int | str | None = None
+    """The status for a key that does not exist, or "absent" if the body then has nothing at `answer`."""
+    refused: list[int] = []
+    """Further statuses which mean that nothing was changed."""
+    success: object = None
+    """What the body of a successful response is, or a table of JSON paths with the values that it has there."""
+    same: list[str] = []
+    """JSON paths at which a successful response has equal values."""
+
+    def render_path(self, values: PlaceholderValues) -> str:
+        """Return the path with percent-encoded values in place of its placeholders."""
+        return fill_text(self.path, values, partial(quote, safe=""))
+
+    def render_body(self, values: PlaceholderValues) -> bytes | None:
+        """Return the body to send: a text as it is, everything else as JSON."""
+        if self.body is None:
+            return None
+        if isinstance(self.body, str) and not stands_alone(self.body, values):
+            return fill_text(self.body, values).encode()
+        return json.dumps(fill(self.body, values)).encode()
+
+    def is_success(self, document: object, values: PlaceholderValues) -> bool:
+        """Return whether a response body has equal values at all paths of `same`, and matches `success`."""
+        if self.same:
+            first, *others = [value_at(document, path) for path in self.same]
+            if first is ABSENT or any(other != first for other in others):
+                return False
+        return self.success is None or _matches_success(document, fill(self.success, values))
 
 
 class HttpOptions(SystemOptions, frozen=True):
@@ -15,15 +61,6 @@ class HttpOptions(SystemOptions, frozen=True):
     """The URL that answers 2xx when the node can serve. All other requests go to the same host and port."""
     operations: dict[str, RequestTemplate]
     """By the name of the operation, such as "read"."""
-
-    # Starting the program
-
-    start: list[str] = []
-    """The words of its command. Empty if the user runs the service."""
-    folder: str | None = None
-    environment: dict[str, str] = {}
-    member: str = "{address}"
-    """How placeholders such as `{peers:7000}` write each node."""
 
     # Further requests
 
@@ -47,8 +84,6 @@ class HttpOptions(SystemOptions, frozen=True):
 
     table: str = "system.service"
     """Where the file describes the service, for errors."""
-    addresses: dict[str, str] = {}
-    """The values of placeholders for other services, such as `{db:5432}`."""
     proxies: dict[str, str] = {}
     """For each address at which another node listens, the address through which faults apply."""
     key_prefix: int = 0
@@ -57,3 +92,10 @@ class HttpOptions(SystemOptions, frozen=True):
     A service that the user runs may still have the keys of an earlier run. With the prefix 42, the key 7 becomes
     42000007, and the key "cart" becomes "cart-42".
     """
+
+
+def _matches_success(actual: object, expected: object) -> bool:
+    """Compare two values as text. If `expected` is a table, its keys are paths into `actual`."""
+    if isinstance(expected, dict):
+        return all(_matches_success(value_at(actual, path), value) for path, value in expected.items())
+    return actual is not ABSENT and as_text(actual) == as_text(expected)

@@ -14,12 +14,12 @@ from contextlib import closing
 from http import HTTPStatus
 from urllib.parse import urljoin, urlsplit
 
-from chaosctl.experiment.placeholders import PlaceholderValues, fill_text, placeholders
-from chaosctl.services.adapter.http.client import HttpClient
-from chaosctl.services.adapter.http.exchange import REDIRECT_STATUSES, Exchange, RequestTemplate
-from chaosctl.services.adapter.http.json_paths import parse_body
+from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill_text, placeholders
+from chaosctl.services.adapter.http.client import Cookies, HttpClient
+from chaosctl.services.adapter.http.exchange import REDIRECT_STATUSES, Exchange, RequestMismatch
+from chaosctl.services.adapter.http.json_paths import ABSENT, parse_body, suggest_path
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
-from chaosctl.services.adapter.http.options import HttpOptions
+from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.servers.system import Indeterminate, Refused
 from chaosctl.support.masking import mask_bytes
@@ -43,8 +43,9 @@ class HttpSession:
         self._options = options
         self._node_values = node_values
         self._timeout_s = timeout_s
-        self._client = HttpClient(timeout_s, options.ca_file, options.tls_name)
-        self._relay_client = HttpClient(timeout_s, options.ca_file, options.tls_name, keeps_cookies=False)
+        self._cookies = Cookies()
+        self._client = HttpClient(timeout_s, options.ca_file, options.tls_name, self._cookies)
+        self._relay_client = HttpClient(timeout_s, options.ca_file, options.tls_name)
 
         self.ready_url = fill_text(options.ready, node_values)
         ready = urlsplit(self.ready_url)
@@ -60,7 +61,10 @@ class HttpSession:
 
     def send_slow(self, request: RequestTemplate, values: PlaceholderValues, timeout_s: float) -> Response:
         """Like `send`, with another timeout."""
-        with closing(self._client.with_timeout(timeout_s)) as slow_client:
+        self._client.close()  # A single-threaded server must be free for another connection.
+        with closing(
+            HttpClient(timeout_s, self._options.ca_file, self._options.tls_name, self._cookies)
+        ) as slow_client:
             return self._send_with(slow_client, request, values, MAX_REDIRECTS)
 
     def relay(self, request: RelayedRequest) -> Response:
@@ -100,25 +104,32 @@ class HttpSession:
 
     def _log_in(self, request: RequestTemplate) -> str:
         """Send the `login` request, and return the new token."""
-        response = self.send(request, self._node_values)
-        return self.secret_exchange("login", "login", request, response).token()
+        exchange = self.secret_exchange("login", request, self.send(request, self._node_values))
+        exchange.raise_unless_accepted()
+        token = exchange.answer
+        if token is ABSENT:
+            hint = suggest_path(exchange.document, request.answer, lambda value: isinstance(value, str))
+            raise RequestMismatch(f'{exchange.summary} has no "{request.answer}".', hint=hint)
+        if request.answer and not as_text(token).isprintable():
+            raise RequestMismatch(f"{exchange.summary}: the token has control characters")
+        return " ".join(as_text(token or "").split())  # The token goes into a header, so it must be one line.
 
     # Keeping secrets out of errors, which go into the results
 
     def describe(self, response: Response) -> str:
         """Return the status and the start of the body, with tokens and cookies masked."""
         text = mask_bytes(response.body).decode(errors="replace")
-        for secret in (*self._all_tokens, *self._client.cookie_values):
+        for secret in (*self._all_tokens, *self._cookies.values):
             if len(secret) >= MIN_SECRET_CHARACTERS:
                 text = text.replace(secret, "***")
         if not text:
             return f"status {response.status}"
         return f"status {response.status} {text[:MAX_SHOWN_CHARACTERS]!r}"
 
-    def secret_exchange(self, name: str, toml_key: str, request: RequestTemplate, response: Response) -> Exchange:
+    def secret_exchange(self, toml_key: str, request: RequestTemplate, response: Response) -> Exchange:
         """Return an exchange whose errors do not show the body of the response, which may hold a secret."""
         summary = f"{toml_key}: {request.method} {request.path}: status {response.status}"
-        return Exchange(name, request, self._node_values, response.status, parse_body(response.body), lambda: summary)
+        return Exchange(request, self._node_values, response.status, parse_body(response.body), lambda: summary)
 
     # Building requests
 

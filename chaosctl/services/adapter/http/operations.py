@@ -1,0 +1,181 @@
+"""Sends the operations of clients as HTTP requests, and finds their values in the responses.
+
+    read = { get = "/kv/{key}", answer = "value" }
+
+With this, a client's read of the key 7 becomes `GET /kv/7`, and for the body `{"value": 5}` it returns 5. An operation
+that does not succeed raises Refused or Indeterminate, as `exchange.py` decides.
+
+The operations are either those of a standard workload, such as this read, or the user's own, such as "order".
+"""
+
+from abc import ABC, abstractmethod
+from http import HTTPStatus
+from pathlib import Path
+from random import Random
+from typing import Any
+from uuid import UUID
+
+import msgspec
+
+from chaosctl.experiment.placeholders import PlaceholderValues, placeholders
+from chaosctl.node.messages import ErrorCode
+from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
+from chaosctl.services.adapter.http.json_paths import ABSENT, is_id, parse_body, suggest_path
+from chaosctl.services.adapter.http.messages import RelayedRequest
+from chaosctl.services.adapter.http.options import HttpOptions
+from chaosctl.services.adapter.http.preflight import Expectation, with_advice
+from chaosctl.services.adapter.http.session import HttpSession
+from chaosctl.services.servers.system import READ_ONLY_OPERATIONS, VALUE_FIELDS, Indeterminate, Refused
+from chaosctl.support.text import as_sentence
+
+Operation = dict[str, Any]
+"""The body of a client's message: its `type`, and arguments such as `key` and `value`.
+
+In the preflight it also has `preflight`: the fields of an `Expectation`, or {} if it returns no value.
+"""
+
+REFUSALS = {"cas": (400, 404, 422), "transfer": (400, 422), "acquire": (), "release": (400, 403, 404, 410, 422)}
+"""The standard operations that a healthy service may refuse, such as a transfer from an empty account.
+
+Each has the statuses that services commonly use for that, although they would otherwise show a wrong request.
+"""
+
+KEYS_PER_PREFIX = 10**6
+"""The size of the range of numeric keys that each `key_prefix` selects."""
+
+
+class Operations(ABC):
+    """The operations that one node gets. Any thread may perform them."""
+
+    def __init__(self, options: HttpOptions) -> None:
+        self.options = options
+        templates = msgspec.to_builtins([options.operations, options.headers])
+        self._uses_id_placeholder = any(match["name"] == "id" for match in placeholders(templates))
+        # `uuid4` would be slower: it makes a system call, which lets another thread take over the interpreter.
+        self._id_random = Random()
+
+    @abstractmethod
+    def perform(self, session: HttpSession, operation: Operation) -> object:
+        """Send an operation and return its value. Raises Refused or Indeterminate."""
+
+    def send(self, session: HttpSession, operation: Operation) -> Exchange:
+        """Send the request that the file has for an operation."""
+        name = operation["type"]
+        if name not in self.options.operations:
+            raise RequestMismatch(f"[{self.options.table}.operations] has no {name}")
+        request = self.options.operations[name]
+        values = self._placeholder_values(session, operation)
+        response = session.send(request, values)
+
+        def summarize() -> str:
+            return f"{request.method} {request.render_path(values)}: {session.describe(response)}"
+
+        exchange = Exchange(request, values, response.status, parse_body(response.body), summarize)
+        # In the preflight no token can have expired, so the same status shows a mistake in the file.
+        is_logged_out = (
+            self.options.login and response.status == HTTPStatus.UNAUTHORIZED and "preflight" not in operation
+        )
+        if is_logged_out and not exchange.has_missing_status:
+            raise Refused(exchange.summary)  # The next operation logs in again.
+        return exchange
+
+    def _placeholder_values(self, session: HttpSession, operation: Operation) -> PlaceholderValues:
+        """Return the values of the node, the login and the operation, with a new `{id}` and a prefixed `{key}`."""
+        values = session.logged_in_values() | operation
+        if self._uses_id_placeholder and "id" not in values:
+            values["id"] = str(UUID(int=self._id_random.getrandbits(128), version=4))
+
+        prefix = self.options.key_prefix
+        key = operation.get("key")
+        if prefix and key is not None:
+            values["key"] = prefix * KEYS_PER_PREFIX + key if isinstance(key, int) else f"{key}-{prefix}"
+        return values
+
+
+class StandardOperations(Operations):
+    """Those of a workload such as "key-value". The name of each says whether it has a value, and may be refused."""
+
+    def perform(self, session: HttpSession, operation: Operation) -> object:
+        if "preflight" in operation:
+            return self._perform_in_preflight(session, operation)
+        return _value_of(operation["type"], self.send(session, operation), expected=None)
+
+    def _perform_in_preflight(self, session: HttpSession, operation: Operation) -> object:
+        """Also compare the value, and begin an error with the key of the file that the user must correct."""
+        try:
+            session.logged_in_values()
+        except RequestMismatch as mismatch:  # Its text starts with "login:".
+            raise Refused(f"{self.options.table}.{as_sentence(str(mismatch))}", mismatch.code) from mismatch
+
+        name = operation["type"]
+        expected = msgspec.convert(operation["preflight"], Expectation) if operation["preflight"] else None
+        try:
+            return _value_of(name, self.send(session, operation), expected)
+        except RequestMismatch as mismatch:
+            error = with_advice(mismatch, name, expected)
+            raise Refused(f"{self.options.table}.operations.{name}: {error}", mismatch.code) from mismatch
+
+
+def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) -> object:
+    """Return the value of a standard operation, or None if it has none. Raises Refused or Indeterminate.
+
+    Two cases look alike. A value is *missing* if the service says that there is none, in the way that the request's
+    `missing` describes. It is ABSENT if the body has nothing at `answer`, which is otherwise an error.
+    """
+    if not exchange.has_missing_status:
+        exchange.raise_unless_succeeded(REFUSALS.get(operation))
+    has_value = operation in VALUE_FIELDS
+    is_missing = exchange.has_missing_status or (has_value and exchange.has_missing_body)
+    value = exchange.answer if has_value and not is_missing else None
+
+    if expected is not None:
+        expected.check(value, exchange)
+    if is_missing and operation != "dequeue":  # An empty queue is no error.
+        raise Refused(exchange.summary, ErrorCode.KEY_DOES_NOT_EXIST)
+    if value is ABSENT:
+        why = f'{exchange.summary} has no "{exchange.request.answer}"'
+        # Any but a read may have changed something, and we cannot tell what.
+        raise RequestMismatch(why) if operation in READ_ONLY_OPERATIONS else Indeterminate(why)
+    return value
+
+
+class OwnOperations(Operations):
+    """Those that the user has named, and the requests of a scenario. The value of each is the ID of its effects."""
+
+    def perform(self, session: HttpSession, operation: Operation) -> str:
+        if "file" in operation:
+            return _relay(session, operation)
+        exchange = self.send(session, operation)
+        exchange.raise_unless_succeeded()
+
+        path = exchange.request.answer
+        # The service chooses the ID if `answer` says where to find it. Otherwise it is the `{id}` that we sent.
+        effect_id = exchange.answer if path else operation["id"]
+        if is_id(effect_id):
+            return str(effect_id)
+        why = f'{exchange.summary} has no ID at "{path}".{suggest_path(exchange.document, path, is_id)}'
+        raise RequestMismatch(why) if "preflight" in operation else Indeterminate(why)
+
+
+def _relay(session: HttpSession, operation: Operation) -> str:
+    """Send a scenario's request, which is in the operation's `file`, and write the response to its `response_file`.
+
+    They come in files because they may be long, and because their cookies must stay out of the message log.
+    """
+    try:
+        request = msgspec.msgpack.decode(Path(operation["file"]).read_bytes(), type=RelayedRequest)
+    except FileNotFoundError:
+        raise Refused("the client had given up") from None
+    try:
+        response = session.relay(request)
+    except Indeterminate as error:  # Its text has the whole URL, which may have a token.
+        raise Indeterminate(f"no answer: {error.__cause__}") from error
+    if Path(operation["file"]).exists():
+        Path(operation["response_file"]).write_bytes(msgspec.msgpack.encode(response))
+    if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        raise Indeterminate(f"status {response.status}")
+    if response.status >= HTTPStatus.BAD_REQUEST:
+        is_usual = operation["refusals"] is None or response.status in operation["refusals"]
+        is_outage = response.is_outage or not is_usual
+        raise Refused(f"status {response.status}", None if is_outage else ErrorCode.PRECONDITION_FAILED)
+    return str(operation["id"])

@@ -1,0 +1,88 @@
+"""Tells the user what to correct in the experiment file if an operation goes wrong in the preflight.
+
+No fault is active then. So if a read does not return what was just written, the file is probably wrong:
+
+    system.service.operations.read: GET /kv/7: status 200 '{"value": 5}': expected the written value 5 at "val".
+    Did you mean answer = "value"?
+
+The runner sends an `Expectation` along with the operation. Only the adapter sees the whole body, so only it can suggest
+a better JSON path.
+"""
+
+from http import HTTPStatus
+from typing import Literal
+
+import msgspec
+
+from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
+from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path
+from chaosctl.support.text import as_sentence
+
+Shape = Literal["a number", "a list", "a table of numbers"]
+"""The kinds of value that operations return, in the words of the error message."""
+
+
+class Expectation(msgspec.Struct, frozen=True):
+    """What the preflight expects an operation to return.
+
+    For example, it writes 5 and then reads with `Expectation("a number", written=[5], after="write")`.
+    """
+
+    shape: Shape
+    written: list[object] = []
+    """The values that the preflight has written so far. If there are any, the operation must return one of them."""
+    after: str = ""
+    """The name of an earlier operation whose value must be there by now, if any."""
+
+    @property
+    def may_be_missing(self) -> bool:
+        """Whether the service may answer that it has no value, because no earlier operation must have stored one."""
+        return not self.after
+
+    def __str__(self) -> str:
+        return f"the written value {self.written[-1]}" if self.written else self.shape
+
+    def fits(self, value: object) -> bool:
+        """Return whether a value is as expected."""
+        if self.written:
+            return not isinstance(value, bool) and value in self.written  # In Python, True equals 1.
+        match self.shape:
+            case "a number":
+                return _is_number(value)
+            case "a list":
+                return isinstance(value, list)
+            case "a table of numbers":
+                return isinstance(value, dict) and all(map(_is_number, value.values()))
+
+    def check(self, value: object, exchange: Exchange) -> None:
+        """Raise RequestMismatch unless the value of an exchange fits. None means that the service has no value."""
+        if self.fits(value) or (value is None and self.may_be_missing):
+            return
+        path = exchange.request.answer
+        place = f'at "{path}"' if path else "as the whole answer"
+        raise RequestMismatch(f"{exchange.summary}: expected {self} {place}.", hint=self._hint_for(value, exchange))
+
+    def _hint_for(self, value: object, exchange: Exchange) -> str:
+        """Return a sentence that says how to correct the request after an unexpected value, or "" if we cannot tell."""
+        hint = ""
+        # None usually means that the service has no value, and then no other path helps. But with missing = "absent",
+        # a wrong path gives None too.
+        if value is not None or exchange.request.missing == "absent":
+            hint = suggest_path(exchange.document, exchange.request.answer, self.fits)
+        if not hint and value is ABSENT and self.may_be_missing:
+            hint = ' If this answer means that nothing is there, set missing = "absent".'
+        return hint
+
+
+def with_advice(mismatch: RequestMismatch, operation: str, expected: Expectation | None) -> str:
+    """Return an error as a sentence. If it has no hint of its own, add what usually helps."""
+    error = as_sentence(str(mismatch))
+    if expected and expected.after and not mismatch.hint:
+        return f"{error} Correct the path of `{operation}` or `{expected.after}`."
+    if mismatch.status == HTTPStatus.NOT_FOUND and operation in ("read", "dequeue"):
+        return f"{error} If nothing is there yet, set missing = 404."
+    return error
+
+
+def _is_number(value: object) -> bool:
+    return type(value) in (int, float)  # `isinstance` would accept a bool.
