@@ -20,7 +20,8 @@ from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.network import Network
-from chaosctl.services.linux.addresses import PortMapping, split_address
+from chaosctl.services.linux.addresses import split_address
+from chaosctl.services.linux.carrier import PortMapping, Run
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.linux.tcp_pipe import MAX_AMBIGUOUS_CONNECTIONS
 from chaosctl.services.linux.tcp_proxy import HOST, TcpProxy
@@ -89,7 +90,7 @@ async def proxied_cluster(labeller=None):
         port = proxy.port_mappings["n2", 80]
         (listener,) = await trio.open_tcp_listeners(split_address(port.inside).port, host=HOST)
         async with listener, trio.open_nursery() as nursery:
-            nursery.start_soon(proxy.carry, network, clock, root_pids, report, labeller)
+            nursery.start_soon(proxy.carry, Run(network, clock, root_pids, report, labeller))
             yield Cluster(network, clock, reports, port, listener)
             nursery.cancel_scope.cancel()
 

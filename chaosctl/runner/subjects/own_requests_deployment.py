@@ -22,8 +22,7 @@ from chaosctl.runner.subjects.service_deployment import ServiceDeployment
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.driver import Search, Trials
 from chaosctl.runner.workloads.application import ApplicationWorkload
-from chaosctl.services.linux.packets import PacketNetwork
-from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.linux.carrier import Carrier
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS
 
@@ -41,7 +40,7 @@ class OwnRequestsDeployment(ServiceDeployment):
     _nursery: trio.Nursery
     """Runs the copies of a scenario. It is open while `carry_traffic` runs."""
 
-    def __init__(self, parts: Parts, carrier: TcpProxy | PacketNetwork, why_no_power_cut: str) -> None:
+    def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
         super().__init__(parts, carrier, why_no_power_cut)
         self._queries = Queries(parts.experiment, parts.placement, parts.members, parts.clock)
         self._application = Application(

@@ -16,8 +16,7 @@ from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.subjects.deployment import Deployment, Parts
 from chaosctl.runner.trials.driver import Search
 from chaosctl.services.adapter.instructions import once_node
-from chaosctl.services.linux.packets import PacketNetwork
-from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.linux.carrier import Carrier, Run
 from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
@@ -31,7 +30,7 @@ class ServiceDeployment(Deployment):
     `why_no_power_cut` says why this machine cannot cut the power of a disk, and is empty if it can.
     """
 
-    def __init__(self, parts: Parts, carrier: TcpProxy | PacketNetwork, why_no_power_cut: str) -> None:
+    def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
         super().__init__(parts)
         self._carrier = carrier
         self._why_no_power_cut = why_no_power_cut
@@ -50,7 +49,7 @@ class ServiceDeployment(Deployment):
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
         report = self.parts.journal.beyond_network_faults
         runtime.on_signal = self._carrier.repeat_signal
-        await self._carrier.carry(self._router.network, runtime, runtime.root_pids, report, self._router.labeller)
+        await self._carrier.carry(Run(self._router.network, runtime, runtime.root_pids, report, self._router.labeller))
 
     async def _prepare_start(self, ready_nodes: list[str]) -> None:
         await self._carrier.prepare_start(ready_nodes)

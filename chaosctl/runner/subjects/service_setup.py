@@ -61,7 +61,7 @@ def install_services(
 
 def _make_carrier(
     experiment: Experiment, system_class: type[System], seed: int, data_folders: dict[str, Path]
-) -> TcpProxy | PacketNetwork:
+) -> TcpProxy | PacketNetwork | ContainerProxy:
     """Return what passes the traffic between the nodes, as the services' `network` says."""
     system = experiment.system
     nodes = tuple(system.node_names())

@@ -8,8 +8,9 @@ the TCP proxy:
 The modules:
 
     isolation.py   derives a project that shares nothing with the user's own, and files.py copies its folders
-    engine.py      calls the engine, and cleanup.py removes what we have created there, however we end
-    project.py     creates the containers of a run, and crashes and pauses them
+    engine.py      calls the engine, also to crash and pause containers
+    cleanup.py     removes what we have created there, however we end
+    project.py     creates the containers of a run
     proxy.py       carries their traffic, and refuses calls to the outside, whose names name_server.py knows
     container.py   is what an adapter does with its container, and anchor.py is the anchor's program
 """

@@ -1,12 +1,16 @@
-"""Finds the Docker engine that the `docker` command uses, and connects to it with Docker's SDK."""
+"""How the runner calls the Docker engine that the `docker` command uses: through Docker's SDK, whose calls block."""
 
+import math
 import os
+import signal
 import socket
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
+
+import trio
 
 from chaosctl.support.errors import MissingRequirement, RunError
 from chaosctl.support.masking import mask
@@ -67,6 +71,52 @@ def path_on_engine(engine: Engine, path: Path) -> Path:
                 source = engine.inspect_volume(mount["Name"])["Mountpoint"] if "Name" in mount else mount["Source"]
                 return Path(source, path.relative_to(mount["Destination"]))
     return path
+
+
+class ContainerSignals:
+    """Has the engine do to the container of a node what SIGKILL, SIGSTOP and SIGCONT do to a process.
+
+    A call takes about 0.2 s, and a fault cannot wait for that. So the signals queue, and a task applies them in order.
+    """
+
+    def __init__(self, engine: Engine, container: str, node: str) -> None:
+        self._engine = engine
+        self._container = container
+        self._node = node
+        self._sender, self._receiver = trio.open_memory_channel[tuple[int, trio.Event]](math.inf)
+        self._last_applied: trio.Event | None = None
+
+    def send(self, number: int) -> None:
+        self._last_applied = trio.Event()
+        self._sender.send_nowait((number, self._last_applied))
+
+    async def wait_until_applied(self) -> None:
+        """Wait for the signals that were sent so far."""
+        if self._last_applied and not self._last_applied.is_set():
+            await self._last_applied.wait()
+
+    async def apply(self, report: Callable[[str, str], None]) -> None:
+        """Pass the signals to the engine, until cancelled. Call `report` with the node if one did not reach it."""
+        async for number, applied in self._receiver:
+            if problem := await trio.to_thread.run_sync(self._try_to_apply, number):
+                report(self._node, problem)
+            applied.set()
+
+    def _try_to_apply(self, number: int) -> str | None:
+        """Return why a signal did not reach the container, or None if it did."""
+        action, goal = {
+            signal.SIGKILL: (self._engine.kill, "exited"),
+            signal.SIGSTOP: (self._engine.pause, "paused"),
+            signal.SIGCONT: (self._engine.unpause, "running"),
+        }[signal.Signals(number)]
+        try:
+            action(self._container)
+        except OSError as error:
+            with suppress(OSError):  # The container may not have started yet, or has just ended.
+                if self._engine.inspect_container(self._container)["State"]["Status"] in ("created", "exited", goal):
+                    return None
+            return f"Docker could not {action.__name__} {self._node}: {getattr(error, 'explanation', error)}"
+        return None
 
 
 def _address_of_context() -> str:

@@ -1,15 +1,12 @@
-"""The containers of one run: builds their images, creates them, crashes and pauses them, and removes them.
+"""The containers of one run: builds their images, creates them, and removes them.
 
 Their adapters start them (container.py). Only a service with `once` has no adapter, so it runs from here.
 """
 
-import math
 import re
 import secrets
 import shutil
-import signal
-from collections import defaultdict
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -24,7 +21,13 @@ from chaosctl.experiment.compose.services import unsafe_settings
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
 from chaosctl.services.containers.container import Container
-from chaosctl.services.containers.engine import connect_to_engine, engine_errors, path_on_engine, with_last_lines
+from chaosctl.services.containers.engine import (
+    ContainerSignals,
+    connect_to_engine,
+    engine_errors,
+    path_on_engine,
+    with_last_lines,
+)
 from chaosctl.services.containers.files import CopiedFiles
 from chaosctl.services.containers.isolation import IsolatedProject, build_file, builder_of, image_names
 from chaosctl.support import masking, progress
@@ -40,9 +43,6 @@ RECENT_PYTHON = r"python:(3\.(9|\d\d)|3$|3-|latest|slim|alpine)"
 ANCHOR_TIMEOUT_S = 60.0
 POLL_S = 0.02
 
-SignalQueue = tuple[trio.MemorySendChannel[tuple[int, trio.Event]], trio.MemoryReceiveChannel[tuple[int, trio.Event]]]
-"""The numbers of signals, each with an event that is set when the engine has applied it."""
-
 
 class Containers:
     """Nothing exists on the engine before `create`. `omitted_folders` are left out of the copies of folders."""
@@ -53,8 +53,6 @@ class Containers:
         self._engine = connect_to_engine()
         self._owner = this_owner()
         self._finished_services: set[str] = set()
-        self._last_signal_done: dict[str, trio.Event] = {}
-        self._signal_queues = defaultdict[str, SignalQueue](lambda: trio.open_memory_channel(math.inf))
 
         variables = masking.expand(system.environment)
         original = read_project([Path(file) for file in system.compose_files], variables)
@@ -66,6 +64,9 @@ class Containers:
         name = f"{self._owner.name}-{run}"
         labels = self._owner.labels | {PROJECT_LABEL: name}
         self.project = IsolatedProject(name, original, services, labels, self._owner.folder / run)
+        self.signals = {
+            node: ContainerSignals(self._engine, self.project.container_name(node), node) for node in services
+        }
 
     def _service_to_start(self, name: str, original: ComposeProject) -> ComposeService:
         """Return a service of the project with the variables that the experiment adds. Raises RunError."""
@@ -229,42 +230,3 @@ class Containers:
                 raise RunError(with_last_lines(f"{name} failed with status {status}.", output))
             return
         raise RunError(f"{name} did not end within {timeout_s:g} s. Increase `start_timeout`, or set once = false.")
-
-    # Faults
-
-    def signal(self, node: str, number: int) -> None:
-        """Have the engine do to a container what SIGKILL, SIGSTOP or SIGCONT does to a process. Does not wait."""
-        self._last_signal_done[node] = trio.Event()
-        sender, _receiver = self._signal_queues[node]
-        sender.send_nowait((number, self._last_signal_done[node]))
-
-    async def wait_for_signals(self, node: str) -> None:
-        """Wait until the engine has applied the faults that have hit a node so far."""
-        done = self._last_signal_done.get(node)
-        if done is not None and not done.is_set():
-            await done.wait()
-
-    async def apply_signals(self, node: str, report: Callable[[str, str], None]) -> None:
-        """Pass the signals for a node to the engine in their order, until cancelled. A call takes about 0.2 s."""
-        _sender, receiver = self._signal_queues[node]
-        async for number, done in receiver:
-            if problem := await trio.to_thread.run_sync(self._try_signal, node, number):
-                report(node, problem)
-            done.set()
-
-    def _try_signal(self, node: str, number: int) -> str | None:
-        """Return why a fault did not reach a container, or None if it did."""
-        name = self.project.container_name(node)
-        action, done_states = {
-            signal.SIGKILL: ("kill", ()),
-            signal.SIGSTOP: ("pause", ("paused",)),
-            signal.SIGCONT: ("unpause", ("running",)),
-        }[signal.Signals(number)]
-        try:
-            getattr(self._engine, action)(name)
-        except OSError as error:
-            with suppress(OSError):  # The container may not have started yet, or has just ended.
-                if self._engine.inspect_container(name)["State"]["Status"] in ("created", "exited", *done_states):
-                    return None
-            return f"Docker could not {action} {node}: {getattr(error, 'explanation', error)}"
-        return None

@@ -11,23 +11,24 @@ A connection to any other address is refused and named, unless the experiment al
 import socket
 import struct
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
+from typing import NamedTuple
 
 import trio
 
 from chaosctl.experiment.model import SystemTable
-from chaosctl.faults.network.network import Network
 from chaosctl.services.containers import anchor
 from chaosctl.services.containers.container import Container
+from chaosctl.services.containers.engine import ContainerSignals
 from chaosctl.services.containers.name_server import NameServer
 from chaosctl.services.containers.project import Containers
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
-from chaosctl.services.linux.tcp_pipe import Endpoint, ProxyContext, Segment
-from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.linux.carrier import Carrier, Run
+from chaosctl.services.linux.tcp_pipe import Endpoint, Segment
+from chaosctl.services.linux.tcp_proxy import Forwarder, TcpProxy
 from chaosctl.services.linux.tcp_table import parse_tcp_table
 from chaosctl.support.errors import RunError
 
@@ -40,24 +41,39 @@ SOCKET_ADDRESS = struct.Struct(">2xH4s8x")
 MAX_NAMED_CALLS = 10
 
 
-class ContainerProxy(TcpProxy):
-    """A context manager that owns the containers of a run. The ports of `TcpProxy` serve only their adapters."""
+class _Destination(NamedTuple):
+    """The node that a program means by an IP address, and the address that this node really has."""
+
+    node: str
+    host: str
+
+
+class ContainerProxy(Carrier):
+    """A context manager that owns the containers of a run."""
 
     def __init__(self, system: SystemTable, port_numbers: list[int], containers: Containers) -> None:
-        super().__init__(system.node_names(), port_numbers, is_private=True)
+        self._nodes = system.node_names()
+        self._resources = ExitStack()
+        # Only the adapters need ports on this machine. A `TcpProxy` provides them, and has nothing to carry.
+        ports = self._resources.enter_context(TcpProxy(self._nodes, port_numbers, is_private=True))
+        self.port_mappings = ports.port_mappings
+        self.namespaces = ports.namespaces
         self._resources.callback(containers.remove)
         self._containers = containers
         self._name_server = NameServer()
         self._allowed = [pattern.lower() for pattern in system.allow]  # Such as "10.0.0.7" or "*.example.com:443".
-        self._addresses: dict[str, tuple[str, str]] = {}  # For each IP address: its node, and where that really is.
+        self._destinations: dict[str, _Destination] = {}  # By IP address.
         self._refusals: list[str] = []
         self._is_created = trio.Event()
 
-    def __exit__(self, *error: object) -> None:
+    def __enter__(self) -> "ContainerProxy":
+        return self
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
         """Remove the containers. If the run has failed, name the refused calls, which may be the cause."""
-        super().__exit__(*error)
-        if isinstance(error[1], RunError) and self._refusals:
-            raise RunError("\n".join([str(error[1]), *self._refusals])) from error[1]
+        self._resources.close()
+        if isinstance(error, RunError) and self._refusals:
+            raise RunError("\n".join([str(error), *self._refusals])) from error
 
     def container_of(self, node: str) -> Container:
         return self._containers.container_of(node)
@@ -66,24 +82,15 @@ class ContainerProxy(TcpProxy):
         """Create the containers if this is the first start, and run the services with `once` that can run by now."""
         if not self._is_created.is_set():
             for node, addresses in (await self._containers.create()).items():
-                self._addresses |= {written: (node, real) for written, real in addresses.items()}
+                self._destinations |= {written: _Destination(node, real) for written, real in addresses.items()}
             self._is_created.set()
         await self._containers.run_one_offs(ready_nodes)
 
     def repeat_signal(self, node: str, number: int) -> None:
-        self._containers.signal(node, number)
+        self._containers.signals[node].send(number)
 
-    async def carry(
-        self,
-        network: Network,
-        clock: Clock,
-        root_pids: RootPids,  # noqa: ARG002 - the listener tells who has connected.
-        report: ReportProblem,
-        labeller: Labeller | None = None,
-    ) -> None:
-        """Forward connections until cancelled, with the delays and faults of `network`."""
-        self._context = ProxyContext(network, clock, report, labeller)
-        network.forget_connections = self._forget_connections
+    async def carry(self, run: Run) -> None:
+        forwarder = Forwarder(run, self._has_keep_alive)
         await self._is_created.wait()
         async with trio.open_nursery() as nursery:
             for node in self._containers.project.services:
@@ -91,40 +98,42 @@ class ContainerProxy(TcpProxy):
                     self._resources.enter_context(trio.socket.from_stdlib_socket(listener))
                     for listener in anchor.listeners(self._anchor_of(node))
                 )
-                serve = partial(self._serve_container, node)
+                serve = partial(self._serve_container, node, forwarder)
                 nursery.start_soon(trio.serve_listeners, serve, [trio.SocketListener(connections)])
                 nursery.start_soon(self._name_server.answer_questions, questions)
-                nursery.start_soon(self._containers.apply_signals, node, report)
+                nursery.start_soon(self._containers.signals[node].apply, run.report)
 
-    async def _serve_container(self, source: str, stream: trio.SocketStream) -> None:
-        client = _ContainerEndpoint(stream, [source], containers=self._containers)
+    async def _serve_container(self, source: str, forwarder: Forwarder, stream: trio.SocketStream) -> None:
+        run = forwarder.run
+        signals = self._containers.signals
+        client = _ContainerEndpoint(stream, [source], signals=signals[source])
         with _resetting_on_error(client):
             port, packed_host = SOCKET_ADDRESS.unpack(
                 stream.getsockopt(socket.SOL_IP, SO_ORIGINAL_DST, SOCKET_ADDRESS.size)
             )
             host = socket.inet_ntoa(packed_host)
-            if host not in self._addresses:
-                await self._serve_outside_call(client, self._name_server.host_at(host), port)
+            if host not in self._destinations:
+                await self._serve_outside_call(client, self._name_server.host_at(host), port, run)
                 return
 
-            dest, real_host = self._addresses[host]
-            self._context.network.connected_nodes.add(dest)
-            with trio.socket.from_stdlib_socket(self._new_socket(source)) as upstream:
-                server = _ContainerEndpoint(trio.SocketStream(upstream), [dest], containers=self._containers)
+            dest, real_host = self._destinations[host]
+            run.network.connected_nodes.add(dest)
+            with trio.socket.from_stdlib_socket(self._new_socket(source, run)) as upstream:
+                server = _ContainerEndpoint(trio.SocketStream(upstream), [dest], signals=signals[dest])
                 if source in self._nodes and dest in self._nodes:
-                    await self._forward(client, server, Address(real_host, port), self._context)
+                    await forwarder.forward(client, server, Address(real_host, port))
                 else:  # A service with `once` is no node, and gets no faults.
                     await upstream.connect((real_host, port))
                     await _forward_without_faults(client, server)
 
-    def _new_socket(self, node: str) -> socket.socket:
+    def _new_socket(self, node: str, run: Run) -> socket.socket:
         try:
             return anchor.new_socket(self._anchor_of(node))
         except OSError as error:
-            self._context.report(node, f"chaosctl could not forward a connection of {node}: {error}.")
+            run.report(node, f"chaosctl could not forward a connection of {node}: {error}.")
             raise
 
-    async def _serve_outside_call(self, client: Endpoint, host: str, port: int) -> None:
+    async def _serve_outside_call(self, client: Endpoint, host: str, port: int, run: Run) -> None:
         address = f"{host}:{port}"
         if any(fnmatchcase(host, pattern) or fnmatchcase(address, pattern) for pattern in self._allowed):
             async with await trio.open_tcp_stream(host, port) as stream:
@@ -135,8 +144,8 @@ class ContainerProxy(TcpProxy):
         refusal = f'chaosctl refused a call of {node} to {address}. To permit it, set [system] allow = ["{address}"].'
         if refusal not in self._refusals and len(self._refusals) < MAX_NAMED_CALLS:
             self._refusals.append(refusal)
-            if self._context.labeller:
-                self._context.labeller.saw_refused_call(node, refusal)
+            if run.labeller:
+                run.labeller.saw_refused_call(node, refusal)
         client.reset()
 
     async def _has_keep_alive(self, endpoint: Endpoint) -> bool:
@@ -158,10 +167,10 @@ class ContainerProxy(TcpProxy):
 class _ContainerEndpoint(Endpoint):
     """Holds data back while the engine crashes or pauses the container, so that no message overtakes its fault."""
 
-    containers: Containers = field(kw_only=True)
+    signals: ContainerSignals = field(kw_only=True)
 
     async def send(self, segment: Segment) -> None:
-        await self.containers.wait_for_signals(self.nodes[0])
+        await self.signals.wait_until_applied()
         await super().send(segment)
 
 

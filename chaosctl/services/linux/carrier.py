@@ -1,16 +1,18 @@
-"""What a carrier needs from the runner. A carrier moves the traffic between real programs, and applies faults to it.
+"""A carrier moves the traffic between real programs, and applies faults to it.
 
-There are two: `TcpProxy` forwards byte streams, also for containers, and `PacketNetwork` forwards IP packets. The
-runner passes the same arguments to `carry` of either. They are declared here, because this package cannot import it.
+There are two: `TcpProxy` forwards byte streams, also for containers, and `PacketNetwork` forwards IP packets. Both
+get a `Run`, whose parts are declared here because this package cannot import the runner.
 
 A *label* names a message inside a byte stream by what it does, such as "COMMIT (INSERT orders)". An experiment can aim
 a fault at a label, or start a fault when such a message passes. Only `TcpProxy` uses labels.
 """
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.network import Network
 from chaosctl.services.containers.container import Container
 
 RootPids = Callable[[], Mapping[str, int]]
@@ -20,16 +22,45 @@ ReportProblem = Callable[[str, str], None]
 """Takes a node, and a sentence that says why faults did not affect its connections as the experiment demands."""
 
 
-class Carrier:
-    """What a carrier does beside `carry` if the programs in its network are containers. Others need nothing of it."""
+class PortMapping(NamedTuple):
+    """One port of a node, as "host:port". The program listens at `inside`, and its peers connect to `outside`."""
+
+    inside: str
+    outside: str
+
+
+class Run(NamedTuple):
+    """What a carrier needs from the runner."""
+
+    network: Network
+    """Knows the faults, and decides when data arrives."""
+    clock: "Clock"
+    root_pids: RootPids
+    report: ReportProblem
+    labeller: "Labeller | None" = None
+
+
+class Carrier(ABC):
+    """The network of the nodes. It is a context manager, and has its addresses once it is entered."""
+
+    port_mappings: dict[tuple[str, int], PortMapping]
+    """By node, and by the number that the experiment file gives the port."""
+    namespaces: dict[str, list[str]]
+    """For each node, the paths of the namespaces that it must enter."""
+
+    @abstractmethod
+    async def carry(self, run: Run) -> None:
+        """Forward the traffic until cancelled, with the delays and faults of the run's network."""
+
+    # These do something only if the programs are containers.
 
     def container_of(self, node: str) -> Container | None:  # noqa: ARG002 - for subclasses.
         return None
 
-    async def prepare_start(self, ready_nodes: Collection[str]) -> None:
+    async def prepare_start(self, ready_nodes: Collection[str]) -> None:  # noqa: B027 - optional.
         """Called before each group of nodes first starts, and after the last one. Raises RunError."""
 
-    def repeat_signal(self, node: str, number: int) -> None:
+    def repeat_signal(self, node: str, number: int) -> None:  # noqa: B027 - optional.
         """Pass on a SIGKILL, SIGSTOP or SIGCONT that the processes of a node have got."""
 
 

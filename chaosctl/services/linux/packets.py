@@ -18,10 +18,9 @@ import trio
 
 from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect
-from chaosctl.faults.network.network import TCP_DATA, Network
+from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.services.linux import switch
-from chaosctl.services.linux.addresses import PortMapping
-from chaosctl.services.linux.carrier import Carrier, Clock, Labeller, ReportProblem, RootPids
+from chaosctl.services.linux.carrier import Carrier, PortMapping, Run
 from chaosctl.services.linux.namespaces import node_ip_address
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.switch import (
@@ -61,13 +60,10 @@ class PacketNetwork(Carrier):
         self._setup = Setup(network, ip_addresses, seed)
         self._handles: dict[Effect, int] = {}  # The switch's number for each active effect.
 
-        self.namespaces: dict[str, list[str]] = {}
-        """For each node, the paths of the namespaces that it must enter. Known once the switch runs."""
-        self.port_mappings: dict[tuple[str, int], PortMapping] = {}
-        """By node and port number. No proxy is in between, so peers connect where the program listens."""
+        self.port_mappings = {}
         for node, ip_address in ip_addresses.items():
             for port in port_numbers:
-                address = f"{ip_address}:{port}"
+                address = f"{ip_address}:{port}"  # No proxy is in between, so peers connect where the program listens.
                 self.port_mappings[node, port] = PortMapping(inside=address, outside=address)
 
     def __enter__(self) -> "PacketNetwork":
@@ -96,21 +92,11 @@ class PacketNetwork(Carrier):
             self._process.kill()
             self._process.wait()
 
-    async def carry(
-        self,
-        network: Network,
-        _clock: Clock,
-        _root_pids: RootPids,
-        _report: ReportProblem,
-        _labeller: Labeller | None = None,
-    ) -> None:
-        """Mirror the effects of `network` to the switch until cancelled. Raises RunError if the switch exits.
-
-        The other arguments are those of `TcpProxy.carry`. A packet names its sender, so they are not needed here.
-        """
-        network.delegate_to(self)
+    async def carry(self, run: Run) -> None:
+        """Mirror the effects of the run's network to the switch until cancelled. Raises RunError if it exits."""
+        run.network.delegate_to(self)
         while True:
-            network.connected_nodes |= self._request(ListReachedNodes())
+            run.network.connected_nodes |= self._request(ListReachedNodes())
             await trio.sleep(SWITCH_POLL_S)
 
     def add_effect(self, effect: Effect) -> bool:

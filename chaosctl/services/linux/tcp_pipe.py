@@ -33,8 +33,8 @@ import trio
 
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
-from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery, Network
-from chaosctl.services.linux.carrier import Clock, LabelledConnection, Labeller, ReportProblem
+from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery
+from chaosctl.services.linux.carrier import LabelledConnection, Run
 from chaosctl.services.linux.tcp_table import ESTABLISHED
 from chaosctl.support.units import NS_PER_S
 
@@ -108,22 +108,19 @@ class _InFlight(NamedTuple):
 class ProxyContext:
     """What all connections of a proxy share."""
 
-    network: Network
-    clock: Clock
-    report: ReportProblem
-    labeller: Labeller | None
+    run: Run
     bandwidth_turns: defaultdict[tuple[str, str], trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
     """For each link whose bandwidth is limited, the lock at which its connections queue."""
     ambiguous_connections: int = 0
 
     async def sleep(self, duration_ns: int) -> None:
-        await self.clock.sleep_until(self.clock.now_ns() + duration_ns)
+        await self.run.clock.sleep_until(self.run.clock.now_ns() + duration_ns)
 
     def count_ambiguous_connection(self, node: str) -> None:
         """Note a connection to a node that met a fault which may have been meant for another sender."""
         self.ambiguous_connections += 1
         if self.ambiguous_connections == MAX_AMBIGUOUS_CONNECTIONS + 1:
-            self.report(
+            self.run.report(
                 node,
                 "Nodes close connections before chaosctl can tell who opened them, so faults affected other links too. "
                 'Write network = "packets" in [system.service].',
@@ -199,8 +196,8 @@ class Pipe:
         from_client: bool,
     ) -> None:
         self._context = context
-        self._network = context.network
-        self._clock = context.clock
+        self._network = context.run.network
+        self._clock = context.run.clock
         self._sender = sender
         self._receiver = receiver
         self._labelled_connection = labelled_connection
@@ -208,7 +205,7 @@ class Pipe:
 
         # There are several links only if it is unknown which node has connected.
         self._possible_links = [(source, dest) for source in sender.nodes for dest in receiver.nodes]
-        self._power_cuts_at_open = {node: context.network.power_cuts[node] for node in sender.nodes}
+        self._power_cuts_at_open = {node: context.run.network.power_cuts[node] for node in sender.nodes}
 
         # The segments in flight, from `read` to `deliver`. `read` parks while they exceed MAX_IN_FLIGHT_BYTES.
         self._send_channel, self._receive_channel = trio.open_memory_channel[_InFlight](math.inf)
@@ -395,18 +392,6 @@ class Pipe:
             MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=size)
             for source, dest in self._possible_links
         ]
-
-
-async def forward(requests: Pipe, responses: Pipe) -> None:
-    """Run both directions of a connection until both are closed."""
-    async with trio.open_nursery() as nursery:
-        for pipe in (requests, responses):
-            nursery.start_soon(pipe.read)
-            nursery.start_soon(pipe.deliver)
-            nursery.start_soon(pipe.stop_when_forgotten)
-        await requests.closed.wait()
-        await responses.closed.wait()
-        nursery.cancel_scope.cancel()
 
 
 def _data_bytes(segment: Segment) -> int:

@@ -6,17 +6,15 @@ Each port of a node has two addresses. The program listens at the *inside* addre
     n1 --> outside address of n2 --> proxy --> inside address of n2
 
 For each connection, the proxy finds out which node opened it, and lets `tcp_pipe.py` forward both directions with the
-faults of that link. No fault can affect a connection that bypasses the proxy, so it looks for two kinds: *direct*
-connections to another node's inside address, and connections to servers that are not part of the experiment.
+faults of that link. `bypasses.py` finds the connections that go past the proxy.
 
 The proxy changes two things for the programs. First, `connect` always succeeds; if nothing listens, a reset follows.
 Second, Linux does not tell who owned a closed socket. So if a node connects, writes and closes at once, its bytes get
 the faults of every node that may have sent them.
 """
 
-import re
 import socket
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from functools import partial
@@ -24,21 +22,17 @@ from functools import partial
 import trio
 
 from chaosctl.faults.network.effect import Effect
-from chaosctl.faults.network.network import TCP_DATA, Network
-from chaosctl.services.linux.addresses import Address, PortMapping
-from chaosctl.services.linux.carrier import Carrier, Clock, Labeller, ReportProblem, RootPids
+from chaosctl.faults.network.network import TCP_DATA
+from chaosctl.services.linux.addresses import Address, PortReservations
+from chaosctl.services.linux.bypasses import watch_for_direct_connections, watch_for_outside_connections
+from chaosctl.services.linux.carrier import Carrier, PortMapping, Run
 from chaosctl.services.linux.loopback import Loopback, private_loopback
-from chaosctl.services.linux.outside_connections import OutsideConnections
-from chaosctl.services.linux.ports import PortReservations
 from chaosctl.services.linux.socket_owners import SocketOwners
-from chaosctl.services.linux.tcp_pipe import Endpoint, Pipe, ProxyContext, forward
+from chaosctl.services.linux.tcp_pipe import Endpoint, Pipe, ProxyContext
 from chaosctl.services.linux.tcp_table import parse_tcp_table
 
 HOST = "127.0.0.1"
 LISTEN_BACKLOG = 512
-
-BYPASS_POLL_S = 0.3
-"""How often the proxy looks for connections that go past it."""
 
 MAX_EXIT_S = 0.5
 """How long the sockets of a killed process may stay open."""
@@ -63,9 +57,7 @@ class TcpProxy(Carrier):
     def __init__(self, nodes: Sequence[str], port_numbers: Sequence[int], *, is_private: bool = False) -> None:
         self._nodes = list(nodes)
         self._ports: list[_ProxyPort] = []
-        self._server_by_client: dict[Endpoint, Endpoint] = {}  # The connections that are being forwarded.
-        self.port_mappings: dict[tuple[str, int], PortMapping] = {}
-        """By node, and by the number that the experiment file gives the port."""
+        self.port_mappings = {}
 
         with ExitStack() as resources:
             self._loopback = resources.enter_context(private_loopback()) if is_private else Loopback()
@@ -76,9 +68,7 @@ class TcpProxy(Carrier):
                     listener = resources.enter_context(self._loopback.new_socket())
                     self.port_mappings[node, number] = self._listen(node, reservations.reserve(), listener)
             self._resources = resources.pop_all()
-
         self.namespaces = dict.fromkeys(nodes, self._loopback.namespaces)
-        """For each node, the paths of the namespaces that it must enter."""
 
     def __enter__(self) -> "TcpProxy":
         return self
@@ -86,32 +76,23 @@ class TcpProxy(Carrier):
     def __exit__(self, *_error: object) -> None:
         self._resources.close()
 
-    async def carry(
-        self,
-        network: Network,
-        clock: Clock,
-        root_pids: RootPids,
-        report: ReportProblem,
-        labeller: Labeller | None = None,
-    ) -> None:
-        """Forward connections until cancelled, with the delays and faults of `network`."""
+    async def carry(self, run: Run) -> None:
         if not self._ports:
             return
-        context = ProxyContext(network, clock, report, labeller)
-        network.forget_connections = self._forget_connections
-        owners = self._open_socket_owners(root_pids)
+        forwarder = Forwarder(run, self._has_keep_alive)
+        owners = self._resources.enter_context(closing(SocketOwners(run.root_pids, self._loopback)))
+        node_by_inside_port = {port.inside_port: port.node for port in self._ports}
+        all_ports = {*node_by_inside_port, *(port.outside_port for port in self._ports)}
         async with trio.open_nursery() as nursery:
             if len(self._nodes) > 1:
-                # The watcher gets a `SocketOwners` of its own, because each remembers the processes that it found last
-                # and searches them first. The watcher mostly finds chaosctl's own adapter processes, which connect to
-                # their node directly. They would displace the processes that `_serve` looks for.
-                nursery.start_soon(self._watch_for_direct_connections, self._open_socket_owners(root_pids), report)
-            if labeller is not None:
-                nursery.start_soon(self._watch_for_outside_connections, root_pids, labeller)
+                nursery.start_soon(watch_for_direct_connections, self._loopback, node_by_inside_port, run)
+            if run.labeller is not None:
+                nursery.start_soon(
+                    watch_for_outside_connections, self._loopback, all_ports, run.root_pids, run.labeller
+                )
             for port in self._ports:
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
-                handler = partial(self._serve, port, owners, context)
-                nursery.start_soon(trio.serve_listeners, handler, [listener])
+                nursery.start_soon(trio.serve_listeners, partial(self._serve, port, owners, forwarder), [listener])
 
     def _listen(self, node: str, inside_port: int, listener: socket.socket) -> PortMapping:
         listener.bind((HOST, 0))
@@ -120,56 +101,22 @@ class TcpProxy(Carrier):
         self._ports.append(_ProxyPort(node, inside_port, outside_port, listener))
         return PortMapping(inside=f"{HOST}:{inside_port}", outside=f"{HOST}:{outside_port}")
 
-    def _open_socket_owners(self, root_pids: RootPids) -> SocketOwners:
-        return self._resources.enter_context(closing(SocketOwners(root_pids, self._loopback)))
-
-    # Serving connections
-
     async def _serve(
-        self, port: _ProxyPort, owners: SocketOwners, context: ProxyContext, stream: trio.SocketStream
+        self, port: _ProxyPort, owners: SocketOwners, forwarder: "Forwarder", stream: trio.SocketStream
     ) -> None:
         """Forward one connection until both sides have closed it, or it is reset."""
-        context.network.connected_nodes.add(port.node)
-        client = Endpoint(stream, await self._identify_client(stream, port, owners, context))
+        run = forwarder.run
+        run.network.connected_nodes.add(port.node)
+        client = Endpoint(stream, await self._identify_client(stream, port, owners, run))
         try:
             upstream = self._loopback.new_socket()
         except OSError as error:
-            context.report(port.node, f"chaosctl could not forward a connection to {port.node}: {error.strerror}.")
+            run.report(port.node, f"chaosctl could not forward a connection to {port.node}: {error.strerror}.")
             return
 
         with upstream:
             server = Endpoint(trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node])
-            await self._forward(client, server, Address(HOST, port.inside_port), context)
-
-    async def _forward(self, client: Endpoint, server: Endpoint, address: Address, context: ProxyContext) -> None:
-        """Connect the server's endpoint to an address, and forward both directions with the faults of their link."""
-        labels = context.labeller.open(client.nodes, server.nodes[0]) if context.labeller else None
-        requests = Pipe(context, client, server, labels, from_client=True)
-        responses = Pipe(context, server, client, labels, from_client=False)
-        is_broken = False
-        try:
-            # Connect to the server only after the client's SYN has passed the delays and partitions of the link.
-            await requests.handshake()
-            await server.stream.socket.connect(address)
-            self._server_by_client[client] = server
-            await forward(requests, responses)
-        except* OSError:
-            is_broken = True
-        self._server_by_client.pop(client, None)
-        if labels is not None:
-            labels.close()
-        if is_broken:
-            half_open_pipe = requests if server.has_forgotten.is_set() else responses
-            await half_open_pipe.wait_while_half_open(self._has_keep_alive)
-            client.reset()
-            server.reset()
-
-    def _forget_connections(self, effect: Effect) -> None:
-        """Make the servers forget the open connections that an effect selects."""
-        for client, server in self._server_by_client.items():
-            if all(effect.matches(source, server.nodes[0], TCP_DATA) for source in client.nodes):
-                server.has_forgotten.set()
-                effect.affected_count += 1
+            await forwarder.forward(client, server, Address(HOST, port.inside_port))
 
     async def _has_keep_alive(self, endpoint: Endpoint) -> bool:
         """Return whether the program at this side has turned on keep-alive. True if it has gone meanwhile."""
@@ -181,7 +128,7 @@ class TcpProxy(Carrier):
         return any(row.has_keep_alive for row in parse_tcp_table(table) if (row.local_port, row.remote_port) == ports)
 
     async def _identify_client(
-        self, client: trio.SocketStream, port: _ProxyPort, owners: SocketOwners, context: ProxyContext
+        self, client: trio.SocketStream, port: _ProxyPort, owners: SocketOwners, run: Run
     ) -> list[str]:
         """Return the node that has connected, or all that may have if the socket is closed already.
 
@@ -204,46 +151,62 @@ class TcpProxy(Carrier):
 
         if node is None:
             advice = "Do not start the service through a daemon, such as Docker's."
-            context.report(port.node, f"A process outside `start` reached {port.node} past all faults. {advice}")
+            run.report(port.node, f"A process outside `start` reached {port.node} past all faults. {advice}")
             return [port.node]
         return [node]
 
-    # Finding connections that bypass the proxy
 
-    async def _watch_for_outside_connections(self, root_pids: RootPids, labeller: Labeller) -> None:
-        """Tell the labeller about connections of nodes to servers that are not part of the experiment."""
-        known_ports: set[int] = set()
-        for port in self._ports:
-            known_ports |= {port.inside_port, port.outside_port}
+class Forwarder:
+    """Forwards connections whose two nodes are known, with the faults of their link.
 
-        with (
-            closing(SocketOwners(root_pids, self._loopback)) as owners,
-            closing(OutsideConnections(self._loopback, owners, known_ports)) as connections,
-        ):
-            while True:
-                await trio.sleep(BYPASS_POLL_S)
-                for node, address in await trio.to_thread.run_sync(connections.find_new):
-                    labeller.saw_bypass(node, address)
+    `has_keep_alive` tells whether the program at one side would probe a silent peer, and so end a half-open connection.
+    """
 
-    async def _watch_for_direct_connections(self, owners: SocketOwners, report: ReportProblem) -> None:
-        """Report connections between two nodes that go to the address where the program itself listens."""
-        node_by_hex_port = {f"{port.inside_port:04X}".encode(): port.node for port in self._ports}
-        # A row of /proc/net/tcp: remote port in hex, state 01 (established), five other columns, inode. The table can
-        # have thousands of rows, so one search is much cheaper than `parse_tcp_table`.
-        row_pattern = re.compile(rb":(%b) 01 \S+ \S+ \S+ +\d+ +\d+ (\d+) " % b"|".join(node_by_hex_port))
-        previous_rows: set[tuple[bytes, bytes]] = set()
-        while True:
-            await trio.sleep(BYPASS_POLL_S)
-            table = await trio.to_thread.run_sync(self._loopback.tcp_table)
-            rows = set(row_pattern.findall(table))
-            new_rows = rows - previous_rows
-            previous_rows = rows
+    def __init__(self, run: Run, has_keep_alive: Callable[[Endpoint], Awaitable[bool]]) -> None:
+        self.run = run
+        self._context = ProxyContext(run)
+        self._has_keep_alive = has_keep_alive
+        self._server_by_client: dict[Endpoint, Endpoint] = {}  # The connections that are being forwarded.
+        run.network.forget_connections = self._forget_connections
 
-            inodes = {int(inode) for _port, inode in new_rows}
-            node_by_inode = await trio.to_thread.run_sync(owners.nodes_by_inode, inodes)
-            for hex_port, inode in new_rows:
-                source = node_by_inode.get(int(inode))
-                dest = node_by_hex_port[hex_port]
-                if source is not None and source != dest:
-                    advice = "Let nodes tell others the address of {self}, not of {listen}."
-                    report(dest, f"{source} reached {dest} past all faults. {advice}")
+    async def forward(self, client: Endpoint, server: Endpoint, address: Address) -> None:
+        """Connect the server's endpoint to an address, and forward both directions with the faults of their link."""
+        labels = self.run.labeller.open(client.nodes, server.nodes[0]) if self.run.labeller else None
+        requests = Pipe(self._context, client, server, labels, from_client=True)
+        responses = Pipe(self._context, server, client, labels, from_client=False)
+        is_broken = False
+        try:
+            # Connect to the server only after the client's SYN has passed the delays and partitions of the link.
+            await requests.handshake()
+            await server.stream.socket.connect(address)
+            self._server_by_client[client] = server
+            await _run_until_closed(requests, responses)
+        except* OSError:
+            is_broken = True
+        self._server_by_client.pop(client, None)
+        if labels is not None:
+            labels.close()
+        if is_broken:
+            half_open_pipe = requests if server.has_forgotten.is_set() else responses
+            await half_open_pipe.wait_while_half_open(self._has_keep_alive)
+            client.reset()
+            server.reset()
+
+    def _forget_connections(self, effect: Effect) -> None:
+        """Make the servers forget the open connections that an effect selects."""
+        for client, server in self._server_by_client.items():
+            if all(effect.matches(source, server.nodes[0], TCP_DATA) for source in client.nodes):
+                server.has_forgotten.set()
+                effect.affected_count += 1
+
+
+async def _run_until_closed(requests: Pipe, responses: Pipe) -> None:
+    """Run both directions of a connection until both are closed."""
+    async with trio.open_nursery() as nursery:
+        for pipe in (requests, responses):
+            nursery.start_soon(pipe.read)
+            nursery.start_soon(pipe.deliver)
+            nursery.start_soon(pipe.stop_when_forgotten)
+        await requests.closed.wait()
+        await responses.closed.wait()
+        nursery.cancel_scope.cancel()

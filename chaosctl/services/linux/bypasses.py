@@ -1,18 +1,23 @@
-"""Finds the connections of nodes to servers outside the experiment, such as this machine's own Redis.
+"""Finds the connections that bypass the TCP proxy. No fault can affect them, so the report must say so.
 
-Such a connection bypasses the TCP proxy, so no fault can affect it, and the report must say so. The proxy polls
-`OutsideConnections`, which reads the kernel's tables of TCP and Unix sockets. It can miss a short connection.
+A *direct* connection goes to the address at which another node itself listens. An *outside* connection goes to a server
+that is no part of the experiment, such as this machine's own Redis. We poll the kernel's tables of TCP and Unix
+sockets, so we can miss a short connection.
 
 The tables identify a socket by its inode, from which `SocketOwners` finds the node that has it open.
 """
 
+import re
 import socket
 import struct
-from collections.abc import Iterator, Set
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Set
+from contextlib import closing, suppress
 from ipaddress import ip_address
 from typing import NamedTuple
 
+import trio
+
+from chaosctl.services.linux.carrier import Labeller, RootPids, Run
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.netlink import (
     NETLINK_SOCK_DIAG,
@@ -23,6 +28,8 @@ from chaosctl.services.linux.netlink import (
 )
 from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table
+
+POLL_S = 0.3
 
 SYSTEM_SOCKETS = ("/dev/log", "/run/systemd/", "/run/dbus/", "/run/nscd/", "/var/run/nscd/", "/var/lib/sss/")
 """The C library uses these for logs and names. They hold no data of an application."""
@@ -37,11 +44,45 @@ UNIX_DIAG_MESSAGE = struct.Struct("=4xI8x")
 """struct unix_diag_msg, of which only the inode is read."""
 
 
-class OutsideConnection(NamedTuple):
-    """A node, and the "host:port" or the Unix socket to which it is connected."""
+async def watch_for_direct_connections(loopback: Loopback, node_by_inside_port: Mapping[int, str], run: Run) -> None:
+    """Report each direct connection between two nodes, until cancelled."""
+    node_by_hex_port = {f"{port:04X}".encode(): node for port, node in node_by_inside_port.items()}
+    # A row of /proc/net/tcp: remote port in hex, state 01 (established), five other columns, inode. The table can have
+    # thousands of rows, so one search is much cheaper than `parse_tcp_table`.
+    row_pattern = re.compile(rb":(%b) 01 \S+ \S+ \S+ +\d+ +\d+ (\d+) " % b"|".join(node_by_hex_port))
+    previous_rows: set[tuple[bytes, bytes]] = set()
+    # Not the proxy's `SocketOwners`. Each first searches the processes that it found last, and this one mostly finds
+    # adapters, which connect to their node directly.
+    with closing(SocketOwners(run.root_pids, loopback)) as owners:
+        while True:
+            await trio.sleep(POLL_S)
+            table = await trio.to_thread.run_sync(loopback.tcp_table)
+            rows = set(row_pattern.findall(table))
+            new_rows = rows - previous_rows
+            previous_rows = rows
 
-    node: str
-    address: str
+            inodes = {int(inode) for _port, inode in new_rows}
+            node_by_inode = await trio.to_thread.run_sync(owners.nodes_by_inode, inodes)
+            for hex_port, inode in new_rows:
+                source = node_by_inode.get(int(inode))
+                dest = node_by_hex_port[hex_port]
+                if source is not None and source != dest:
+                    advice = "Let nodes tell others the address of {self}, not of {listen}."
+                    run.report(dest, f"{source} reached {dest} past all faults. {advice}")
+
+
+async def watch_for_outside_connections(
+    loopback: Loopback, known_ports: Set[int], root_pids: RootPids, labeller: Labeller
+) -> None:
+    """Tell the labeller about each outside connection, until cancelled. `known_ports` belong to the experiment."""
+    with (
+        closing(SocketOwners(root_pids, loopback)) as owners,
+        closing(_OutsideConnections(loopback, owners, known_ports)) as connections,
+    ):
+        while True:
+            await trio.sleep(POLL_S)
+            for node, address in await trio.to_thread.run_sync(connections.find_new):
+                labeller.saw_bypass(node, address)
 
 
 class _Connection(NamedTuple):
@@ -53,8 +94,8 @@ class _Connection(NamedTuple):
     address: str
 
 
-class OutsideConnections:
-    """Watches a network. `known_ports` are those of the proxy, and those to which it forwards."""
+class _OutsideConnections:
+    """Compares the connections of a network with those that it had at the last look."""
 
     def __init__(self, loopback: Loopback, owners: SocketOwners, known_ports: Set[int]) -> None:
         self._loopback = loopback
@@ -66,8 +107,8 @@ class OutsideConnections:
     def close(self) -> None:
         self._kernel.close()
 
-    def find_new(self) -> list[OutsideConnection]:
-        """Return the outside connections that were opened since the last call. Blocks."""
+    def find_new(self) -> list[tuple[str, str]]:
+        """Return the node and the server's address for each outside connection since the last call. Blocks."""
         open_connections = self._list_connections()
         new_connections = open_connections - self._seen
         self._seen = open_connections
@@ -78,7 +119,7 @@ class OutsideConnections:
         # The search takes time. If a connection within one node closed meanwhile, we may have found its client but not
         # its server, so it looks like an outside connection. Therefore only those that are still open count.
         still_open = self._list_connections() & client_nodes.keys()
-        return [OutsideConnection(client_nodes[connection], connection.address) for connection in still_open]
+        return [(client_nodes[connection], connection.address) for connection in still_open]
 
     def _clients_of_outside_servers(self, connections: Set[_Connection]) -> dict[_Connection, str]:
         """Return the client's node for each connection whose server does not belong to that same node."""
