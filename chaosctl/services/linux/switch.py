@@ -14,6 +14,7 @@ For each packet, a `Network` decides from the effects whether and when it arrive
 
 import sys
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from heapq import heappop, heappush
@@ -146,16 +147,10 @@ class Switch:
         self._runner = runner
         self._node_by_ip = {inet_aton(address): node for node, address in setup.ip_addresses.items()}
         self._reached_nodes: set[str] = set()
-
-        self._queue: list[_QueuedPacket] = []  # A heap.
-        self._packet_serials = count()
-        self._last_due_ns: dict[NodePair, int] = {}
-        self._queued_bytes: dict[NodePair, int] = {}
-
+        self._delayed = _DelayedPackets()
+        self._power_cuts = _PowerCuts()
         self._effects: dict[int, Effect] = {}  # By handle.
         self._handles = count(1)
-        self._opened_since_power_cut: dict[str, set[ConnectionId]] = {}
-        """For each node that lost power, the connections opened since then."""
 
         has_lossy_link = any(rule.loss or rule.duplicate for rule in setup.network.links)
         self._is_lossy = bool(setup.network.loss or setup.network.duplicate or has_lossy_link)
@@ -166,19 +161,13 @@ class Switch:
         node_by_fd = {interface.packet_socket.fileno(): node for node, interface in self._interfaces.items()}
         descriptors = [self._runner.fileno(), *node_by_fd]
         while True:
-            readable, _, _ = select(descriptors, (), (), self._seconds_until_due())
+            readable, _, _ = select(descriptors, (), (), self._delayed.seconds_until_due())
             for descriptor in readable:
                 if descriptor in node_by_fd:
                     self._receive(node_by_fd[descriptor])
                 else:
                     self._handle_request()
             self._deliver_due()
-
-    def _seconds_until_due(self) -> float | None:
-        """Return the time until the next delivery, or None if no packet waits."""
-        if not self._queue:
-            return None
-        return max(0, self._queue[0].due_ns - time.monotonic_ns()) / NS_PER_S
 
     # Requests of the runner
 
@@ -198,7 +187,7 @@ class Switch:
                 self._network.remove_effect(effect, time.monotonic_ns())
                 answer = effect.affected_count
             case CutPower(node):
-                self._opened_since_power_cut[node] = set()
+                self._power_cuts.cut(node)
                 answer = 0
         self._choose_packet_size()
         self._runner.send(answer)
@@ -226,36 +215,12 @@ class Switch:
             except BlockingIOError:
                 return
             dest = self._node_by_ip.get(packet[DEST_IP])
-            if self._opened_since_power_cut:  # Empty unless a node has lost power.
-                self._note_new_connection(source, dest, packet)
-            if self._predates_power_cut(source, packet):
+            if self._power_cuts.is_leftover(source, dest, packet):
                 continue
             if dest is not None:
                 self._reached_nodes.add(dest)
                 message = MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=len(packet))
                 self._route(message, packet)
-
-    def _note_new_connection(self, source: str, dest: str | None, packet: bytes) -> None:
-        """If a packet opens a connection, remember that for each end that has lost power before."""
-        connection = connection_of(packet)
-        if connection is not None and is_syn(packet):
-            for node in (source, dest):
-                if node in self._opened_since_power_cut:
-                    self._opened_since_power_cut[node].add(connection)
-
-    def _predates_power_cut(self, source: str, packet: bytes) -> bool:
-        """Return whether a packet is leftover data of a connection whose sender has since lost power.
-
-        A power cut kills a node's processes, but Linux goes on sending what they wrote to their sockets. A machine
-        without power would not. Resets may pass, because a rebooted machine sends them too for connections that it has
-        forgotten.
-        """
-        if source not in self._opened_since_power_cut:
-            return False
-        connection = connection_of(packet)
-        if connection is None or is_reset(packet):
-            return False
-        return connection not in self._opened_since_power_cut[source]
 
     def _route(self, message: MessageInTransit, packet: bytes) -> None:
         """Ask the network when a packet arrives. Those of one link stay in order, unless a fault reorders them."""
@@ -267,32 +232,17 @@ class Switch:
         is_reordered = self._is_reordered(delivery)
         # A dropped packet has no arrival time, and a duplicated one has several.
         for arrival_ns in delivery.deliver_at:
-            due_ns = arrival_ns if is_reordered else self._schedule_in_order(message, arrival_ns)
+            due_ns = arrival_ns if is_reordered else self._delayed.schedule_in_order(message, arrival_ns)
             if due_ns <= now_ns:
                 self._send(message.dest, packet)
             else:
-                self._enqueue(message, packet, due_ns)
+                self._delayed.add(message, packet, due_ns)
 
     def _is_reordered(self, delivery: Delivery) -> bool:
         """Return whether a fault that reorders packets has hit this one, so that it need not keep its place."""
         if not delivery.faults:
             return False
         return any(effect.reorder and effect.occurrence in delivery.faults for effect in self._effects.values())
-
-    def _schedule_in_order(self, message: MessageInTransit, arrival_ns: int) -> int:
-        """Put a packet behind the previous one of its link, and return when it is due."""
-        link = (message.source, message.dest)
-        due_ns = max(arrival_ns, self._last_due_ns.get(link, 0))
-        self._last_due_ns[link] = due_ns
-        return due_ns
-
-    def _enqueue(self, message: MessageInTransit, packet: bytes, due_ns: int) -> None:
-        link = (message.source, message.dest)
-        queued_bytes = self._queued_bytes.get(link, 0) + message.size + PACKET_OVERHEAD_BYTES
-        if queued_bytes > MAX_QUEUE_BYTES:
-            return
-        self._queued_bytes[link] = queued_bytes
-        heappush(self._queue, _QueuedPacket(due_ns, next(self._packet_serials), message, packet))
 
     def _reset_connection(self, message: MessageInTransit, packet: bytes) -> None:
         """Break the connection to which a packet belongs."""
@@ -307,10 +257,7 @@ class Switch:
 
     def _deliver_due(self) -> None:
         """Deliver the packets that are due, unless a partition has begun meanwhile."""
-        now_ns = time.monotonic_ns()
-        while self._queue and self._queue[0].due_ns <= now_ns:
-            _, _, message, packet = heappop(self._queue)
-            self._queued_bytes[message.source, message.dest] -= message.size + PACKET_OVERHEAD_BYTES
+        for message, packet in self._delayed.take_due():
             if self._network.blocking_fault(message) is None:
                 self._send(message.dest, packet)
 
@@ -326,3 +273,67 @@ class _QueuedPacket(NamedTuple):
     serial: int
     message: MessageInTransit
     packet: bytes
+
+
+class _DelayedPackets:
+    """The packets of all links that are not due yet."""
+
+    def __init__(self) -> None:
+        self._heap: list[_QueuedPacket] = []
+        self._serials = count()
+        self._last_due_ns: dict[NodePair, int] = {}
+        self._queued_bytes: dict[NodePair, int] = {}
+
+    def schedule_in_order(self, message: MessageInTransit, arrival_ns: int) -> int:
+        """Put a packet behind the previous one of its link, and return when it is due."""
+        link = (message.source, message.dest)
+        due_ns = max(arrival_ns, self._last_due_ns.get(link, 0))
+        self._last_due_ns[link] = due_ns
+        return due_ns
+
+    def add(self, message: MessageInTransit, packet: bytes, due_ns: int) -> None:
+        """Keep a packet until it is due, or drop it if the queue of its link is full."""
+        link = (message.source, message.dest)
+        queued_bytes = self._queued_bytes.get(link, 0) + message.size + PACKET_OVERHEAD_BYTES
+        if queued_bytes > MAX_QUEUE_BYTES:
+            return
+        self._queued_bytes[link] = queued_bytes
+        heappush(self._heap, _QueuedPacket(due_ns, next(self._serials), message, packet))
+
+    def seconds_until_due(self) -> float | None:
+        """Return the time until the next delivery, or None if no packet waits."""
+        if not self._heap:
+            return None
+        return max(0, self._heap[0].due_ns - time.monotonic_ns()) / NS_PER_S
+
+    def take_due(self) -> Iterator[tuple[MessageInTransit, bytes]]:
+        now_ns = time.monotonic_ns()
+        while self._heap and self._heap[0].due_ns <= now_ns:
+            _, _, message, packet = heappop(self._heap)
+            self._queued_bytes[message.source, message.dest] -= message.size + PACKET_OVERHEAD_BYTES
+            yield message, packet
+
+
+class _PowerCuts:
+    """Recognises what a node sends from before it lost power.
+
+    A power cut kills a node's processes, but Linux goes on sending what they wrote to their sockets. A machine without
+    power would not. Resets may pass, because a rebooted machine sends them too for connections that it has forgotten.
+    """
+
+    def __init__(self) -> None:
+        self._opened_since_cut: dict[str, set[ConnectionId]] = {}  # Only for the nodes that have lost power.
+
+    def cut(self, node: str) -> None:
+        self._opened_since_cut[node] = set()
+
+    def is_leftover(self, source: str, dest: str | None, packet: bytes) -> bool:
+        """Return whether a packet must be dropped. Call it for all, so that it learns of new connections."""
+        opened = self._opened_since_cut
+        if not opened or (connection := connection_of(packet)) is None:
+            return False
+        if is_syn(packet):
+            for node in (source, dest):
+                if node in opened:
+                    opened[node].add(connection)
+        return source in opened and connection not in opened[source] and not is_reset(packet)
