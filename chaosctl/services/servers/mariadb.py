@@ -11,7 +11,7 @@ from chaosctl.services.linux.programs import find_program
 from chaosctl.services.linux.users import current_user, initialize_data_folder, run_as
 from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, SqlSystem, WriteKind
 from chaosctl.services.servers.system import SystemOptions
-from chaosctl.services.servers.tables import MariaDbDialect
+from chaosctl.services.servers.tables import MariaDbScanner
 
 if TYPE_CHECKING:
     from pymysql import Connection
@@ -57,7 +57,7 @@ class MariaDb(SqlSystem):
         "ON DUPLICATE KEY UPDATE content = CONCAT(content, VALUES(content))",
         "w": "INSERT INTO objects VALUES (%s, %s) ON DUPLICATE KEY UPDATE content = VALUES(content)",
     }
-    dialect = MariaDbDialect()
+    scanner = MariaDbScanner
     Options = MariaDbOptions
     options: MariaDbOptions
 

@@ -32,7 +32,7 @@ from chaosctl.services.servers.postgresql_failover import (
 )
 from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, MicroOperation, SqlSystem, WriteKind
 from chaosctl.services.servers.system import Refused, SystemOptions
-from chaosctl.services.servers.tables import PostgreSqlDialect
+from chaosctl.services.servers.tables import PostgreSqlScanner
 from chaosctl.support.errors import RunError
 
 if TYPE_CHECKING:
@@ -98,7 +98,7 @@ class PostgreSql(SqlSystem):
         "ON CONFLICT (name) DO UPDATE SET content = old.content || excluded.content",
         "w": "INSERT INTO objects VALUES (%s, %s) ON CONFLICT (name) DO UPDATE SET content = excluded.content",
     }
-    dialect = PostgreSqlDialect()
+    scanner = PostgreSqlScanner
     Options = PostgreSqlOptions
     options: PostgreSqlOptions
     _local_readers: ClassVar["WeakKeyDictionary[Connection, Connection]"] = WeakKeyDictionary()

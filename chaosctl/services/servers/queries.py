@@ -7,16 +7,11 @@ application's network, so it sends each query to an adapter. The adapter writes 
 too long for a line on its stdout.
 """
 
-import json
-import re
-import subprocess
-from base64 import b64decode
-from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 import msgspec
 
-from chaosctl.services.servers.system import Refused
 from chaosctl.support.masking import mask
 
 if TYPE_CHECKING:
@@ -25,28 +20,11 @@ if TYPE_CHECKING:
 MAX_QUERY_S = 30.0
 """How long a query may take. It reads whole tables, so the timeout of operations would be too short."""
 
-LIST_QUEUES_IN_ERLANG = """
-Queues = rabbit_amqqueue:info_all(<<VIRTUAL_HOST>>, [name, messages]),
-Lengths = [{Name, Length} || [{name, {resource, _, queue, Name}}, {messages, Length}] <- Queues],
-base64:encode_to_string(iolist_to_binary(rabbit_json:encode(maps:from_list(Lengths)))).
-"""
-"""What `rabbitmqctl list_queues` asks, without the start of a second Erlang VM. Base64 avoids Erlang's escapes."""
-
 
 class SqlQuery(msgspec.Struct, frozen=True, tag="sql"):
     """A statement that returns one column."""
 
     sql: str
-
-    def run(self, connection: Any) -> list[object]:
-        """Return the column, through a connection of Python's DB-API."""
-        with connection.cursor() as cursor:
-            cursor.execute(self.sql)
-            rows = cursor.fetchall() if len(cursor.description or ()) == 1 else None
-        connection.commit()  # In the same transaction, the next query might not see the latest data.
-        if rows is None:
-            raise Refused("the query must return exactly one column.")
-        return [value for (value,) in rows]
 
 
 class RedisQuery(msgspec.Struct, frozen=True, tag="redis"):
@@ -65,29 +43,6 @@ class QueueQuery(msgspec.Struct, frozen=True, tag="queue"):
     """The length of a queue of RabbitMQ. AMQP itself would not count the messages that wait for an acknowledgement."""
 
     queue: str
-
-    def run(self, lengths: Mapping[str, int]) -> list[object]:
-        if self.queue not in lengths:
-            raise Refused(f'there is no queue "{self.queue}". Queues: {", ".join(lengths) or "none"}.')
-        return [lengths[self.queue]]
-
-
-def queue_lengths(evaluate: list[str], environment: Mapping[str, str], virtual_host: str) -> dict[str, int]:
-    """Ask RabbitMQ. The command `evaluate` runs its stdin in the server's Erlang VM, and prints the value."""
-    result = subprocess.run(
-        evaluate,
-        input=LIST_QUEUES_IN_ERLANG.replace("VIRTUAL_HOST", ",".join(map(str, virtual_host.encode()))),
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=MAX_QUERY_S,
-        check=False,
-    )
-    encoded = re.search(r'^(?:\{ok, )?"([\w+/=]+)"\}?$', result.stdout, re.MULTILINE)
-    if encoded is None:
-        raise Refused(f"cannot list the queues: {(result.stdout + result.stderr).strip()}")
-    lengths: dict[str, int] = json.loads(b64decode(encoded[1]))
-    return lengths
 
 
 class HttpQuery(msgspec.Struct, frozen=True, tag="get"):

@@ -9,15 +9,18 @@ K. Kingsbury, "Jepsen: RabbitMQ" (2014): a mirrored queue loses confirmed messag
 
 import json
 import os
+import re
 import socket
+import subprocess
+from base64 import b64decode
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.servers.queries import BacklogQuery, QueueQuery, queue_lengths
-from chaosctl.services.servers.system import VERSION_PATTERN, System, SystemOptions
+from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, QueueQuery
+from chaosctl.services.servers.system import VERSION_PATTERN, Refused, System, SystemOptions
 
 if TYPE_CHECKING:
     from amqp import Channel
@@ -49,6 +52,13 @@ STANDALONE_ERLANG_FLAGS = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kerne
 
 EVALUATE_IN_CONTAINER = 'code=$(cat); echo "$code" | erl_call -sname rabbit -R -e || rabbitmqctl eval "$code"'
 """rabbitmqctl needs a second for each query. It serves if the image lacks erl_call, or the node has another name."""
+
+LIST_QUEUES_IN_ERLANG = """
+Queues = rabbit_amqqueue:info_all(<<VIRTUAL_HOST>>, [name, messages]),
+Lengths = [{Name, Length} || [{name, {resource, _, queue, Name}}, {messages, Length}] <- Queues],
+base64:encode_to_string(iolist_to_binary(rabbit_json:encode(maps:from_list(Lengths)))).
+"""
+"""What `rabbitmqctl list_queues` asks, without the start of a second Erlang VM. Base64 avoids Erlang's escapes."""
 
 
 class RabbitMqOptions(SystemOptions, frozen=True):
@@ -189,8 +199,28 @@ class RabbitMq(System):
         return None if message is None else json.loads(message.body)
 
     def query(self, client: "Channel", query: QueueQuery | BacklogQuery) -> list[object]:  # noqa: ARG002 - AMQP cannot answer it.
-        lengths = queue_lengths(self._evaluation_command(), {**os.environ, **self.environment}, self._login.database)
-        return [lengths] if isinstance(query, BacklogQuery) else query.run(lengths)
+        lengths = self._queue_lengths()
+        if isinstance(query, BacklogQuery):
+            return [lengths]
+        if query.queue not in lengths:
+            raise Refused(f'there is no queue "{query.queue}". Queues: {", ".join(lengths) or "none"}.')
+        return [lengths[query.queue]]
+
+    def _queue_lengths(self) -> dict[str, int]:
+        result = subprocess.run(
+            self._evaluation_command(),
+            input=LIST_QUEUES_IN_ERLANG.replace("VIRTUAL_HOST", ",".join(map(str, self._login.database.encode()))),
+            env={**os.environ, **self.environment},
+            capture_output=True,
+            text=True,
+            timeout=MAX_QUERY_S,
+            check=False,
+        )
+        encoded = re.search(r'^(?:\{ok, )?"([\w+/=]+)"\}?$', result.stdout, re.MULTILINE)
+        if encoded is None:
+            raise Refused(f"cannot list the queues: {(result.stdout + result.stderr).strip()}")
+        lengths: dict[str, int] = json.loads(b64decode(encoded[1]))
+        return lengths
 
     def _evaluation_command(self) -> list[str]:
         """Return a command that evaluates its stdin in the server's Erlang VM."""

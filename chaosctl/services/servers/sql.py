@@ -17,7 +17,7 @@ from typing import Any, ClassVar, Literal, TypeVar
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.servers.queries import SqlQuery, TablesQuery
 from chaosctl.services.servers.system import Refused, System
-from chaosctl.services.servers.tables import Dialect, TableReader
+from chaosctl.services.servers.tables import Scanner, TableReader
 
 T = TypeVar("T")
 
@@ -42,7 +42,7 @@ class SqlSystem(System):
 
     workloads: ClassVar[tuple[str, ...]] = ("txn-list-append", "txn-rw-register", "g-set")
     queries = ("sql", "tables")
-    dialect: ClassVar[Dialect]
+    scanner: ClassVar[type[Scanner]]
     upserts: ClassVar[dict[WriteKind, str]]
     """The server's statements that extend an object and that overwrite it. Both take the key and a text."""
 
@@ -72,11 +72,11 @@ class SqlSystem(System):
     def query(self, client: DbConnection, query: SqlQuery | TablesQuery) -> list[object]:
         if isinstance(query, TablesQuery):
             return [self._table_reader.read(client, query.after)]
-        return query.run(client)
+        return _select_column(client, query.sql)
 
     @cached_property
     def _table_reader(self) -> TableReader:
-        return TableReader(self.dialect)
+        return TableReader(self.scanner)
 
     def _write_object(self, cursor: Cursor, kind: WriteKind, key: int, value: int) -> None:
         """Append to a list, which is stored as ",1,2", or overwrite a register, which is stored as "2"."""
@@ -105,6 +105,16 @@ class SqlSystem(System):
                 raise Refused(str(error), is_broken=True) from error
             raise Refused(str(error), ErrorCode.TXN_CONFLICT) from error
         return answer
+
+
+def _select_column(client: DbConnection, statement: str) -> list[object]:
+    with client.cursor() as cursor:
+        cursor.execute(statement)
+        rows = cursor.fetchall() if len(cursor.description or ()) == 1 else None
+    client.commit()  # In the same transaction, the next query might not see the latest data.
+    if rows is None:
+        raise Refused("the query must return exactly one column.")
+    return [value for (value,) in rows]
 
 
 def _read_object(cursor: Cursor, key: int) -> list[int] | int | None:

@@ -11,9 +11,7 @@ name or a token, is replaced by a digest. So little of the data can reach a repo
 
 import re
 import zlib
-from collections import defaultdict
-from dataclasses import dataclass, field
-from datetime import date, time, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, NamedTuple, Protocol
 from uuid import uuid4
@@ -26,6 +24,9 @@ MAX_ROWS = 1_000_000
 """A table with more rows is left out. Each reading scans it, and the runner would keep all of it in memory."""
 
 MAX_TRANSACTION = timedelta(seconds=30)
+"""MariaDB may date a write at the start of its transaction, so we also look at tables that were written this long ago."""
+
+BEGIN_READING = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
 
 DIGEST_MARK = "#"
 TIME = f"{DIGEST_MARK}time"
@@ -66,10 +67,9 @@ class _Table(NamedTuple):
     """The positions of the columns of its primary key."""
 
 
-class Dialect(Protocol):
-    """The SQL in which PostgreSQL and MariaDB differ."""
+class Scanner(Protocol):
+    """How one kind of server shows that rows have changed."""
 
-    begin: str
     columns: str
     """Lists the name of each table, its quoted name, each column, and whether that is in the primary key."""
 
@@ -79,14 +79,13 @@ class Dialect(Protocol):
     def version(self, table: _Table) -> str:
         """Return an expression for a number that changes with the row."""
 
-    def touched(self, cursor: Any, mark: Any) -> tuple[set[str] | None, Any]:
-        """Return the tables that may have changed since `mark`, or None for all. Also return the next mark."""
+    def touched(self, cursor: Any, tables: list[_Table]) -> list[_Table]:
+        """Return those of the tables that may have changed since the last call. At the first call, that is all."""
 
 
-class PostgreSqlDialect:
+class PostgreSqlScanner:
     """An update writes a new version of the row, which has another place (`ctid`) or another transaction (`xmin`)."""
 
-    begin = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
     columns = """
         SELECT CASE WHEN pg_table_is_visible(c.oid) THEN relname::text ELSE nspname || '.' || relname END,
             c.oid::regclass::text, attname::text, coalesce(attnum = ANY(indkey), false)
@@ -96,6 +95,7 @@ class PostgreSqlDialect:
             AND nspname !~ '^(pg_|information_schema$)'
             AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
         ORDER BY c.oid, attnum"""
+    _last_snapshot: str | None = None
 
     def part(self, table: _Table) -> str:  # noqa: ARG002 - the same for all.
         return f"hashtid(ctid) & {PART_COUNT - 1}"
@@ -104,17 +104,17 @@ class PostgreSqlDialect:
         # `age` counts from the present, so the difference of two is constant. Casting `xmin` would be much slower.
         return "hashtid(ctid)::bigint + hashint4(age(xmin) - (SELECT age('3'::xid)))"
 
-    def touched(self, cursor: Any, mark: Any) -> tuple[set[str] | None, Any]:
+    def touched(self, cursor: Any, tables: list[_Table]) -> list[_Table]:
         """Return no table if no transaction has ended since."""
         cursor.execute("SELECT txid_current_snapshot()::text")
         (snapshot,) = cursor.fetchone()
-        return (set() if snapshot == mark else None), snapshot
+        previous, self._last_snapshot = self._last_snapshot, snapshot
+        return [] if snapshot == previous else tables
 
 
-class MariaDbDialect:
+class MariaDbScanner:
     """Rows have no version, so the fingerprint is a checksum of all their values."""
 
-    begin = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
     columns = """
         SELECT table_name, CONCAT('`', REPLACE(table_name, '`', '``'), '`'), column_name, column_key = 'PRI'
         FROM information_schema.columns
@@ -122,6 +122,8 @@ class MariaDbDialect:
             SELECT table_name FROM information_schema.tables
             WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE')
         ORDER BY table_name, ordinal_position"""
+    _last_asked: datetime | None = None
+    """On the server's clock."""
 
     def part(self, table: _Table) -> str:
         key = [table.columns[position] for position in table.key]
@@ -130,53 +132,72 @@ class MariaDbDialect:
     def version(self, table: _Table) -> str:
         return self._checksum(table.columns)
 
-    def touched(self, cursor: Any, mark: Any) -> tuple[set[str] | None, Any]:
-        """Ask when each table was last written. That time may be the start of the transaction, and not its end."""
+    def touched(self, cursor: Any, tables: list[_Table]) -> list[_Table]:
+        """Ask when each table was last written."""
         cursor.execute("/*!80003 SET SESSION information_schema_stats_expiry = 0 */ ")  # MySQL would cache the times.
         cursor.execute(
             "SELECT table_name, update_time, NOW() FROM information_schema.tables WHERE table_schema = DATABASE()"
         )
         rows = cursor.fetchall()
-        if mark is None or not rows:
-            return None, rows[0][2] if rows else None
-        return {name for name, written, _ in rows if written and written >= mark - MAX_TRANSACTION}, rows[0][2]
+        previous = self._last_asked
+        self._last_asked = next((now for _name, _written, now in rows), None)
+        if previous is None or not rows:
+            return tables
+        names = {name for name, written, _now in rows if written and written >= previous - MAX_TRANSACTION}
+        return [table for table in tables if table.name in names]
 
     def _checksum(self, columns: list[str]) -> str:
         names = ("`{}`".format(column.replace("`", "``")) for column in columns)
         return "CRC32(CONCAT_WS(',', {}))".format(", ".join(f"IFNULL(CAST({name} AS BINARY), 0xFF)" for name in names))
 
 
-@dataclass
+class _Fingerprint(NamedTuple):
+    row_count: int
+    sum_of_versions: object
+
+
+Fingerprints = dict[int, _Fingerprint]
+"""Those of one table, by part."""
+
+
 class TableReader:
     """Reads one database, through any connection of Python's DB-API."""
 
-    dialect: Dialect
-    _token: str = ""
-    _mark: Any = None
-    _tables: list[_Table] = field(default_factory=list)
-    _fingerprints: dict[str, dict[int, object]] = field(default_factory=dict)
-    _too_large: list[str] = field(default_factory=list)
+    def __init__(self, scanner_class: type[Scanner]) -> None:
+        self._scanner_class = scanner_class
+        self._scanner = scanner_class()
+        self._token = ""  # That of the last reading.
+        self._tables: list[_Table] = []
+        self._fingerprints: dict[str, Fingerprints] = {}
+        self._too_large: list[str] = []
 
     def read(self, connection: Any, after: str) -> TablesReading:
         """Return what has changed since the reading with the token `after`, or everything if that was not the last."""
         is_whole = not after or after != self._token
         self._token = ""  # If this reading fails halfway, the next one is whole.
         with connection.cursor() as cursor:
-            cursor.execute(self.dialect.begin)
+            cursor.execute(BEGIN_READING)
             if is_whole:
-                self._tables, self._fingerprints, self._mark = self._list_tables(cursor), {}, None
-            touched, self._mark = self.dialect.touched(cursor, self._mark)
-            tables = [table for table in self._tables if touched is None or table.name in touched]
+                self._scanner = self._scanner_class()
+                self._tables = self._list_tables(cursor)
+                self._fingerprints = {}
             changed = {}
-            for table, parts in self._changed_parts(cursor, tables):
-                changed[table.name] = self._fetch(cursor, table, parts)
+            touched = self._scanner.touched(cursor, list(self._tables))
+            for table, new in zip(touched, self._read_fingerprints(cursor, touched), strict=True):
+                old = self._fingerprints.get(table.name)
+                self._fingerprints[table.name] = new
+                if old is None and sum(part.row_count for part in new.values()) > MAX_ROWS:
+                    self._tables.remove(table)
+                    self._too_large.append(table.name)
+                elif old != new:
+                    changed[table.name] = self._fetch(cursor, table, _differing_parts(old or {}, new))
         connection.commit()
         self._token = uuid4().hex
         return TablesReading(self._token, is_whole, changed, self._too_large)
 
     def _list_tables(self, cursor: Any) -> list[_Table]:
         tables: dict[str, _Table] = {}
-        cursor.execute(self.dialect.columns)
+        cursor.execute(self._scanner.columns)
         for name, source, column, is_key in cursor.fetchall():
             table = tables.setdefault(name, _Table(name, source, [], []))
             if is_key:
@@ -184,42 +205,35 @@ class TableReader:
             table.columns.append(column)
         return list(tables.values())
 
-    def _changed_parts(self, cursor: Any, tables: list[_Table]) -> list[tuple[_Table, set[int]]]:
-        """Update the fingerprints of these tables, and return the parts whose fingerprint is new."""
+    def _read_fingerprints(self, cursor: Any, tables: list[_Table]) -> list[Fingerprints]:
+        """Return the fingerprints of each table, all from one statement."""
         if not tables:
             return []
         selects = (
-            f"SELECT {number}, {self.dialect.part(table)}, count(*), sum({self.dialect.version(table)}) "  # noqa: S608 - quoted names.
+            f"SELECT {number}, {self._scanner.part(table)}, count(*), sum({self._scanner.version(table)}) "  # noqa: S608 - quoted names.
             f"FROM {table.source} GROUP BY 2"
             for number, table in enumerate(tables)
         )
         cursor.execute(" UNION ALL ".join(selects))
-        fingerprints: defaultdict[int, dict[int, Any]] = defaultdict(dict)
-        for number, part, *fingerprint in cursor.fetchall():
-            fingerprints[number][part] = fingerprint
-
-        changed = []
-        for number, table in enumerate(tables):
-            old, new = self._fingerprints.get(table.name), fingerprints[number]
-            self._fingerprints[table.name] = new
-            if old is None and sum(count for count, _ in new.values()) > MAX_ROWS:
-                self._tables.remove(table)
-                self._too_large.append(table.name)
-            elif old != new:
-                old = old or {}
-                changed.append((table, {part for part in old.keys() | new.keys() if old.get(part) != new.get(part)}))
-        return changed
+        fingerprints: list[Fingerprints] = [{} for _ in tables]
+        for number, part, row_count, sum_of_versions in cursor.fetchall():
+            fingerprints[number][part] = _Fingerprint(row_count, sum_of_versions)
+        return fingerprints
 
     def _fetch(self, cursor: Any, table: _Table, parts: set[int]) -> TableRows:
         rows = TableRows(table.columns, {part: [] for part in parts})
         if parts:
-            part = self.dialect.part(table)
+            part = self._scanner.part(table)
             numbers = ", ".join(map(str, parts))
             cursor.execute(f"SELECT {part}, t.* FROM {table.source} t WHERE ({part}) IN ({numbers})")  # noqa: S608 - as above.
             for number, *values in cursor.fetchall():
                 key = [values[position] for position in table.key] or values
                 rows.parts[number].append((repr(key), [_cell(value) for value in values]))
         return rows
+
+
+def _differing_parts(old: Fingerprints, new: Fingerprints) -> set[int]:
+    return {part for part in old.keys() | new.keys() if old.get(part) != new.get(part)}
 
 
 def _cell(value: object) -> Cell:
