@@ -20,8 +20,7 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.application.queries import Queries
 from chaosctl.services.servers.queries import BacklogQuery, TablesQuery
 from chaosctl.services.servers.tables import DIGEST_MARK, TIME, Cell, Row, TablesReading
-from chaosctl.services.traffic.labels import AnswerKind
-from chaosctl.services.traffic.turns import REQUEST_LABEL
+from chaosctl.services.traffic.labels import UNREAD_REQUEST, AnswerKind
 from chaosctl.support.masking import mask
 from chaosctl.support.text import plural, shorten
 
@@ -154,7 +153,7 @@ class ChangeWatcher:
     def _calls(self) -> Counter[Measure]:
         """Count the calls to stubs. The turns of an unknown protocol count as one: a retry repeats some."""
         distinct_calls = {
-            (call.dest, call.label, 0 if call.label == REQUEST_LABEL else call.idempotency_key or call.id)
+            (call.dest, call.label, 0 if call.label == UNREAD_REQUEST else call.idempotency_key or call.id)
             for call in self._accepted_calls()
         }
         return Counter(Measure("calls", self._stub_of_node[node], label) for node, label, _ in distinct_calls)

@@ -7,7 +7,7 @@ The runner creates a `Decoder` for each connection through the TCP proxy, and fe
     decoder.feed(b"$-1\r\n", from_client=False)         # One frame: "empty answer to GET user:*"
 
 A *frame* is one message with its place in the bytes. Its *label* says what the message does, without the values that
-differ between requests. Faults can aim at a label. Traffic that we cannot read is cut by `turns.py`.
+differ between requests. Faults can aim at a label. Traffic that we cannot read is cut into turns.
 """
 
 from functools import partial
@@ -15,11 +15,11 @@ from functools import partial
 from chaosctl.services.traffic.amqp import AmqpParser
 from chaosctl.services.traffic.http import HttpParser
 from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST, AnswerKind
 from chaosctl.services.traffic.mariadb import MariaDbParser
 from chaosctl.services.traffic.postgresql import PostgreSqlParser
 from chaosctl.services.traffic.redis import RedisParser
 from chaosctl.services.traffic.stream import ByteStream, Frame, Parser, Parsing, Unreadable
-from chaosctl.services.traffic.turns import Turns
 
 PARSERS: dict[str, type[Parser]] = {
     "postgresql": PostgreSqlParser,
@@ -44,7 +44,7 @@ class Decoder:
         ids = ids or FollowedIds()
         self._client_stream = ByteStream(ids, partial(_read_client, parser))
         self._server_stream = ByteStream(ids, parser.read_server)
-        self._turns = Turns(ids)
+        self._turns = _Turns(ids)
 
     def feed(self, data: bytes, *, from_client: bool) -> list[Frame]:
         """Return the messages that end in these bytes, in order. Call it before you pass them on. It never raises."""
@@ -60,6 +60,52 @@ class Decoder:
         if self.unreadable and not stream.frames:
             return self._turns.feed(data, from_client=from_client)
         return stream.frames
+
+
+class _Turns:
+    """Cuts traffic into messages if no parser can read it, such as SMTP, MongoDB, gRPC or TLS.
+
+    Most protocols take *turns*: the client sends until the server answers. So the first bytes of each turn count as a
+    message, and a fault that hits them stops the whole turn. Some sides go on without an answer, as a server does that
+    pushes jobs. There, the ID of another request begins a new message.
+
+        client   EHLO shop        unread request
+        server   250-mail         answer to unread request
+        server   250 SIZE         the same turn
+
+    A request may do anything, so each counts as a commit.
+    """
+
+    def __init__(self, ids: FollowedIds) -> None:
+        self._ids = ids
+        self._is_clients_turn: bool | None = None
+        self._ids_of_turn: frozenset[str] = frozenset()
+        self._exchange = 0  # Counts downwards, to differ from the exchanges that a parser has numbered before.
+
+    def feed(self, data: bytes, *, from_client: bool) -> list[Frame]:
+        """Return a frame if these bytes begin a message."""
+        ids = self._ids.find(data)
+        if from_client == self._is_clients_turn and ids <= self._ids_of_turn:
+            return []
+
+        is_first_answer = not from_client and bool(self._is_clients_turn)
+        self._is_clients_turn = from_client
+        self._ids_of_turn = ids
+        if is_first_answer:
+            label = f"{AnswerKind.OK} {UNREAD_REQUEST}"
+        else:
+            label = UNREAD_REQUEST if from_client else UNREAD_PUSH
+            self._exchange -= 1
+        frame = Frame(
+            start=0,
+            end=len(data),
+            label=label,
+            is_answer=not from_client,
+            commits=label != UNREAD_PUSH,
+            exchange=self._exchange,
+            ids=ids,
+        )
+        return [frame]
 
 
 def _read_client(parser: Parser, stream: ByteStream) -> Parsing[None]:

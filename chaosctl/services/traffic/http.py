@@ -83,22 +83,27 @@ class HttpParser:
 
             is_error = head.status_code >= HTTPStatus.BAD_REQUEST
             answer = request.meaning.answer(AnswerKind.ERROR if is_error else AnswerKind.OK)
-            headers = dict(head.headers)
-            if isinstance(_next_event(connection), h11.EndOfMessage):  # No body, whatever the headers say.
-                stream.end_message(answer)
-            elif b"transfer-encoding" in headers:
-                yield from self._read_chunks(stream, answer)
-            elif b"content-length" in headers:
-                yield from _read_body(stream, connection)
-                stream.end_message(answer)
-            else:
-                # Such a body may end only when the connection closes. By then the proxy has forwarded all of it, and no
-                # fault could hit it. So the message counts as complete after its headers.
-                stream.end_message(answer)
-                while headers.get(b"content-type", b"").startswith(STREAM_TYPES):
-                    line = yield from stream.read_line()
-                    stream.end_message(self._part_of(answer) if line.strip() else None)
-                yield from _read_body(stream, connection)
+            yield from self._read_answer_body(stream, connection, dict(head.headers), answer)
+
+    def _read_answer_body(
+        self, stream: ByteStream, connection: h11.Connection, headers: dict[bytes, bytes], answer: Meaning
+    ) -> Parsing[None]:
+        """Read the body, and end the message with it. The headers say how it is delimited."""
+        if isinstance(_next_event(connection), h11.EndOfMessage):  # No body, whatever the headers say.
+            stream.end_message(answer)
+        elif b"transfer-encoding" in headers:
+            yield from self._read_chunks(stream, answer)
+        elif b"content-length" in headers:
+            yield from _read_body(stream, connection)
+            stream.end_message(answer)
+        else:
+            # Such a body may end only when the connection closes. By then the proxy has forwarded all of it, and no
+            # fault could hit it. So the message counts as complete after its headers.
+            stream.end_message(answer)
+            while headers.get(b"content-type", b"").startswith(STREAM_TYPES):
+                line = yield from stream.read_line()
+                stream.end_message(self._part_of(answer) if line.strip() else None)
+            yield from _read_body(stream, connection)
 
     def _read_chunks(self, stream: ByteStream, answer: Meaning) -> Parsing[None]:
         """Read a chunked body (RFC 9112, section 7.1). h11 would not tell where in the stream a chunk ends."""

@@ -12,6 +12,10 @@ import msgspec
 from chaosctl.support.masking import mask_bytes
 from chaosctl.support.text import shorten
 
+UNREAD_REQUEST = "unread request"
+UNREAD_PUSH = "unread message"
+"""The labels of what a client sends, and of what a server sends unasked, in a protocol that we cannot read."""
+
 MAX_NAME_LENGTH = 60
 MAX_LISTED_LABELS = 4
 MAX_MASKED_BYTES = 1024
@@ -53,7 +57,10 @@ class Meaning(msgspec.Struct, frozen=True):
     label: str = ""
     """Empty for a handshake or a heartbeat, which gets no frame."""
     exchange: int = 0
-    """A number that related messages of a connection share, such as a request and its answer."""
+    """A number that related messages of one connection share.
+
+    Those are a request and its answer, all messages of a transaction, or a broker's delivery and its ack.
+    """
     commits: bool = False
     """Whether the message may make a lasting change, or confirms one."""
     is_answer: bool = False

@@ -10,6 +10,7 @@ SHA-1, so it keeps its label when a client changes from EVAL to EVALSHA.
 import hashlib
 import re
 from collections import deque
+from dataclasses import dataclass, field
 from itertools import count
 from typing import NamedTuple
 
@@ -58,6 +59,14 @@ class Value(NamedTuple):
         return self.words[0].upper().decode("ascii", errors="replace") if self.words else ""
 
 
+@dataclass
+class _Transaction:
+    """The commands since MULTI."""
+
+    labels: LabelList = field(default_factory=LabelList)
+    may_write: bool = False
+
+
 class RedisParser:
     """The parser of one connection."""
 
@@ -66,8 +75,7 @@ class RedisParser:
         """The number that the client has selected."""
         self._exchanges = count(1)
         self._unanswered: deque[Meaning] = deque()
-        self._queued_labels: LabelList | None = None  # The commands since MULTI. None outside a transaction.
-        self._queued_may_write = False
+        self._transaction: _Transaction | None = None
         self._has_asked_to_subscribe = False
         self._is_subscribed = False
 
@@ -79,7 +87,7 @@ class RedisParser:
                 meaning = self._on_command(command.verb, command.words[1:])
                 self._unanswered.append(meaning)
                 check_table_size(self._unanswered, "unanswered requests")
-            if self._queued_labels is None:
+            if self._transaction is None:
                 stream.end_message(meaning)
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
@@ -100,23 +108,22 @@ class RedisParser:
         if verb == "SELECT":
             self.database = int(arguments[0])
         if verb == "MULTI":
-            self._queued_labels = LabelList()
-            self._queued_may_write = False
+            self._transaction = _Transaction()
             return Meaning()
         if verb in ("EXEC", "DISCARD"):
-            transaction = self._queued_labels or LabelList()
-            self._queued_labels = None
-            commits = verb == "EXEC" and self._queued_may_write
-            return Meaning(transaction.label_for(verb), next(self._exchanges), commits)
+            transaction = self._transaction or _Transaction()
+            self._transaction = None
+            commits = verb == "EXEC" and transaction.may_write
+            return Meaning(transaction.labels.label_for(verb), next(self._exchanges), commits)
         if _UNLABELLED_COMMAND.fullmatch(verb):
             return Meaning()
 
         label = _command_label(verb, arguments)
         may_write = not _READ_ONLY_COMMAND.fullmatch(verb)
-        if self._queued_labels is None:
+        if self._transaction is None:
             return Meaning(label, next(self._exchanges), commits=may_write)
-        self._queued_labels.add(label)
-        self._queued_may_write |= may_write
+        self._transaction.labels.add(label)
+        self._transaction.may_write |= may_write
         return Meaning()
 
     def _on_reply(self, reply: Value) -> Meaning | None:

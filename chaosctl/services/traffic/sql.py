@@ -88,19 +88,6 @@ def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
     return _scan_cached(text) if len(text) <= MAX_CACHED_LENGTH else _scan(text)
 
 
-def _scan(text: str) -> tuple[Statement, ...]:
-    statements: list[list[str]] = [[]]
-    for token in _TOKEN.findall(text):
-        if token == ";":  # noqa: S105 - no password.
-            statements.append([])
-        else:
-            statements[-1].append(token)
-    return tuple(map(_describe_statement, statements))
-
-
-_scan_cached = lru_cache(maxsize=1024)(_scan)
-
-
 class TransactionTracker:
     """Gives each request of one connection its meaning, which depends on the transaction that is open.
 
@@ -154,6 +141,22 @@ class TransactionTracker:
         if statement.may_write and self._is_open:
             self._writes.add(label)
         return Meaning(label, commits=statement.may_write and not self._is_open)
+
+
+# Describing a statement.
+
+
+def _scan(text: str) -> tuple[Statement, ...]:
+    statements: list[list[str]] = [[]]
+    for token in _TOKEN.findall(text):
+        if token == ";":  # noqa: S105 - no password.
+            statements.append([])
+        else:
+            statements[-1].append(token)
+    return tuple(map(_describe_statement, statements))
+
+
+_scan_cached = lru_cache(maxsize=1024)(_scan)
 
 
 def _describe_statement(tokens: list[str]) -> Statement:

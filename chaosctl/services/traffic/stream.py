@@ -11,8 +11,6 @@ message lies in the chunk and which IDs of clients' requests it contains.
 from collections.abc import Callable, Generator, Sized
 from typing import Protocol, TypeAlias, TypeVar
 
-import msgspec
-
 from chaosctl.services.traffic.ids import FollowedIds
 from chaosctl.services.traffic.labels import Meaning
 from chaosctl.support.masking import mask_bytes
@@ -29,24 +27,13 @@ MAX_TABLE_ENTRIES = 20_000
 """Bounds each table of a connection: unanswered requests, prepared statements, channels."""
 
 
-class Frame(msgspec.Struct, frozen=True, kw_only=True):
+class Frame(Meaning, frozen=True, kw_only=True):
     """A message with a label. Handshakes and heartbeats get no frame: they are the bytes between frames."""
 
     start: int
     """Where the message begins in the bytes that were just fed, or 0 if it began in earlier ones."""
     end: int
     """One past its last byte, which is always among those just fed."""
-    label: str
-    """Such as `COMMIT (INSERT payments)`: the same for every request, without values or secrets."""
-    is_answer: bool = False
-    commits: bool = False
-    """The message may make a lasting change, or answers such a message without an error."""
-    idempotency_key: int = 0
-    exchange: int = 0
-    """A number that related messages of one connection share.
-
-    Those are a request and its answer, all messages of a transaction, or a broker's delivery and its ack.
-    """
     ids: frozenset[str] = frozenset()
     """The IDs of clients' requests that occur in this message, among those that `FollowedIds` looks for.
 
