@@ -85,7 +85,8 @@ class AttachedContainer:
     def forward_ports(self) -> None:
         """Listen at the node's inside addresses, and pass all connections on in the background."""
         for index, (port, address) in enumerate(self._listening.items()):
-            real_port = port if index else self._container.server_port or port
+            is_first = index == 0
+            real_port = (self._container.server_port or port) if is_first else port
             listener = socket.create_server(split_address(address), backlog=socket.SOMAXCONN)
             _in_background(self._accept, listener, real_port)
 

@@ -62,7 +62,7 @@ class IsolatedProject:
         """Return the project for Compose. `images` is by the user's service, and the sources are for bind mounts."""
         services = {}
         for node, service in self.services.items():
-            mounts = [_bind(source_of(mount), mount.target, mount.is_writable) for mount in service.mounts]
+            mounts = [_bind(source_of(mount), mount.target, is_writable=mount.is_writable) for mount in service.mounts]
             services[node] = self._container(node, images[service.name], mounts)
             services[self.anchor_name(node)] = self._anchor(node, anchor_image, socket_source)
         networks = {"default", *self.original.settings.get("networks", ())}
@@ -84,7 +84,7 @@ class IsolatedProject:
             "network_mode": f"service:{self.anchor_name(node)}",
             "volumes": [*mounts, *(volume for volume in settings.get("volumes", ()) if volume["type"] != "bind")],
             "volumes_from": [self._first_node_in(text) for text in settings.get("volumes_from", ())],
-            "sysctls": {name: value for name, value in settings.get("sysctls", {}).items() if name[:4] != "net."},
+            "sysctls": _sysctls(settings, of_network=False),
             "deploy": {"resources": settings.get("deploy", {}).get("resources", {})},
             "healthcheck": settings.get("healthcheck", {}) | {"interval": HEALTH_INTERVAL},
             "logging": {"driver": "none"},  # The adapter copies the output to the node's log.
@@ -94,7 +94,6 @@ class IsolatedProject:
         service = self.services[node]
         settings = service.settings
         aliases = [*service.host_names, *self._link_aliases(service)]
-        sysctls = {name: value for name, value in settings.get("sysctls", {}).items() if name[:4] == "net."}
         socket_name = Path(self.anchor_socket(node)).name
         return {key: settings[key] for key in NETWORK_KEYS if key in settings} | {
             "image": image,
@@ -108,7 +107,7 @@ class IsolatedProject:
             "networks": {name: {"aliases": aliases} for name in settings.get("networks") or ["default"]},
             "dns": [anchor.NAME_SERVER],
             "dns_search": ["."],
-            "sysctls": sysctls,
+            "sysctls": _sysctls(settings, of_network=True),
             "logging": {"driver": "json-file"},
         }
 
@@ -139,10 +138,12 @@ def image_names(services: Iterable[ComposeService], project: ComposeProject, own
 
 def builder_of(service: ComposeService, project: ComposeProject) -> ComposeService | None:
     """Return the service whose `build` makes the image of this one, which may be another service."""
-    for other in (service, *project.services.values()):
-        tag = other.settings.get("image", f"{project.settings['name']}-{other.name}").removesuffix(":latest")
-        has_same_tag = other is service or tag == service.settings.get("image", "").removesuffix(":latest")
-        if "build" in other.settings and has_same_tag:
+    if "build" in service.settings:
+        return service
+    image = service.settings.get("image", "").removesuffix(":latest")
+    for other in project.services.values():
+        built_image = other.settings.get("image", f"{project.settings['name']}-{other.name}")  # Compose's default.
+        if "build" in other.settings and built_image.removesuffix(":latest") == image:
             return other
     return None
 
@@ -161,7 +162,12 @@ def build_file(builder: ComposeService, project: ComposeProject, tag: str, label
     return _encode({"name": tag.partition(":")[0], "services": {builder.name: service}, "secrets": secrets})
 
 
-def _bind(source: Path, target: Path, is_writable: bool) -> Settings:  # noqa: FBT001 - it is a field of `Mount`.
+def _sysctls(service: Settings, *, of_network: bool) -> Settings:
+    """Return the kernel settings that belong to the network, and so to the anchor, or else all others."""
+    return {name: value for name, value in service.get("sysctls", {}).items() if name.startswith("net.") == of_network}
+
+
+def _bind(source: Path, target: Path, *, is_writable: bool) -> Settings:
     return {"type": "bind", "source": str(source), "target": str(target), "read_only": not is_writable}
 
 

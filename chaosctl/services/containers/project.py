@@ -210,7 +210,7 @@ class Containers:
 
     # Services with `once`
 
-    async def run_one_offs(self, ready_nodes: Collection[str]) -> None:
+    async def run_once_services(self, ready_nodes: Collection[str]) -> None:
         """Run each service with `once` to its end, if those that it needs are ready. Raises RunError if one fails."""
         ready = {self._service_of_node[node] for node in ready_nodes}
         for group in self._system.services_in_start_order():

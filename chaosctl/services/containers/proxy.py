@@ -84,7 +84,7 @@ class ContainerProxy(Carrier):
             for node, addresses in (await self._containers.create()).items():
                 self._destinations |= {written: _Destination(node, real) for written, real in addresses.items()}
             self._is_created.set()
-        await self._containers.run_one_offs(ready_nodes)
+        await self._containers.run_once_services(ready_nodes)
 
     def repeat_signal(self, node: str, number: int) -> None:
         self._containers.signals[node].send(number)

@@ -2,11 +2,15 @@
 
 import re
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
 SERVER_FOLDERS = ("usr/lib/postgresql/*/bin", "usr/share/zookeeper/bin", "usr/sbin", "usr/local/sbin")
 """Where Debian keeps servers outside an ordinary user's PATH, as patterns below the root directory."""
+
+VERSION_PATTERN = re.compile(r"\d+\.[\w.+-]+")
+VERSION_TIMEOUT_S = 10
 
 
 def find_program(name: str) -> str:
@@ -15,6 +19,18 @@ def find_program(name: str) -> str:
     for pattern in SERVER_FOLDERS:
         folders += sorted(map(str, Path("/").glob(pattern)), key=parse_version, reverse=True)
     return shutil.which(name) or shutil.which(name, path=":".join(folders)) or ""
+
+
+def program_version(*command: str) -> str:
+    """Return the version that a command prints, or "" if it prints none."""
+    try:
+        result = subprocess.run(
+            command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=VERSION_TIMEOUT_S
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    match = VERSION_PATTERN.search(result.stdout.decode(errors="replace"))
+    return match[0] if match else ""
 
 
 def parse_version(text: str) -> list[int]:

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.linux.addresses import split_address
-from chaosctl.services.linux.programs import find_program
+from chaosctl.services.linux.programs import VERSION_PATTERN, find_program
 from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, QueueQuery
-from chaosctl.services.servers.system import VERSION_PATTERN, Refused, System, SystemOptions
+from chaosctl.services.servers.system import Refused, System, SystemOptions
 
 if TYPE_CHECKING:
     from amqp import Channel

@@ -20,8 +20,6 @@ An operation can end in three ways:
 """
 
 import importlib
-import re
-import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
@@ -32,7 +30,7 @@ from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.containers.container import Container
 from chaosctl.services.linux.addresses import Address, split_address
-from chaosctl.services.linux.programs import find_program, parse_version
+from chaosctl.services.linux.programs import find_program, parse_version, program_version
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import expand
@@ -50,9 +48,6 @@ READ_ONLY_OPERATIONS = ("read", "audit")
 
 VALUE_FIELDS = {"read": "value", "dequeue": "value", "audit": "balances", "acquire": "token", "txn": "txn"}
 """Operations that return a value, with its field in the answer to the client."""
-
-VERSION_PATTERN = re.compile(r"\d+\.[\w.+-]+")
-VERSION_TIMEOUT_S = 10
 
 
 class Refused(Exception):
@@ -273,15 +268,7 @@ class System:
         if not cls.programs:
             return ""
         server, *_ = cls.programs
-        command = [find_program(server), cls.version_argument]
-        try:
-            result = subprocess.run(
-                command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=VERSION_TIMEOUT_S
-            )
-        except (OSError, subprocess.TimeoutExpired):
-            return ""
-        match = VERSION_PATTERN.search(result.stdout.decode(errors="replace"))
-        return match[0] if match else ""
+        return program_version(find_program(server), cls.version_argument)
 
 
 def load_system(kind: str) -> type[System]:

@@ -24,7 +24,7 @@ MAX_ROWS = 1_000_000
 """A table with more rows is left out. Each reading scans it, and the runner would keep all of it in memory."""
 
 MAX_TRANSACTION = timedelta(seconds=30)
-"""MariaDB may date a write at the start of its transaction, so we also look at tables that were written this long ago."""
+"""MariaDB may date a write at the start of its transaction, so we look this much further back."""
 
 BEGIN_READING = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
 
