@@ -111,3 +111,11 @@ def test_a_program_can_run_once_between_the_start_and_the_setup(run, tmp_path):
     posts = (tmp_path / "posts").read_text().split()
     assert posts[:2] == ["/users", "/shops"]
     assert not {"/users", "/shops"} & set(posts[2:])
+
+
+def test_every_program_waits_for_a_migration_and_no_restart_repeats_it(run, tmp_path):
+    migrate = '{ start = ["sh", "-c", "sleep 1; echo migrate >> order"], once = true }'
+    worker = '{ start = ["sh", "-c", "echo worker >> order; exec python3 -m http.server -b 127.0.0.1 0"] }'
+    run(f"system.services.migrate={migrate}", f"system.services.worker={worker}")
+    first, *later = (tmp_path / "order").read_text().split()
+    assert (first, set(later)) == ("migrate", {"worker"})
