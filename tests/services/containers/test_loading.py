@@ -162,3 +162,12 @@ def test_secrets_are_masked_but_no_word_that_results_show_anyway():
 
     assert mask("INSERT shop_orders: false") == "INSERT shop_orders: false"
     assert [word for word in ("sk_test_4eC39", "hunter22", "sesame77") if word in mask(word)] == []
+
+
+def test_compose_passes_on_the_secrets_of_a_build():
+    Path("token").write_text("npm_7Hq2x")
+    services = {"web": {"build": {"context": ".", "secrets": ["npm", "pip"]}}}
+    file = write_project(services, secrets={"npm": {"file": "token"}, "pip": {"environment": "PIP"}})
+    hide_project_secrets(read_project([file], {"PIP": "pypi-9Zk3"}))
+
+    assert [word for word in ("npm_7Hq2x", "pypi-9Zk3") if word in mask(word)] == []
