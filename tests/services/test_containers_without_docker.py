@@ -1,17 +1,20 @@
 """What keeps the user's data and secrets safe in a Compose project. The engine and Compose are stand-ins here."""
 
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import MagicMock
+from unittest.mock import MagicMock, call
 
 import pytest
+import trio
 
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService
 from chaosctl.experiment.model import ContainerTable, ServiceTable, SystemTable
 from chaosctl.services.containers import project
 from chaosctl.services.containers.container import MAX_QUOTED_CHARS, AttachedContainer, Container
+from chaosctl.services.containers.engine import ContainerSignals
 from chaosctl.support.errors import RunError
 from chaosctl.support.masking import mask
 
@@ -97,3 +100,19 @@ def test_the_end_of_a_secret_is_masked_where_an_error_cuts_the_output_of_docker(
 
     with pytest.raises(SystemExit, match=r"\$\{TOKEN\} is invalid"):
         AttachedContainer(Container("api", "anchor", "socket"), listening={}, abort=sys.exit)
+
+
+def test_waiting_for_signals_ends_when_the_engine_has_applied_all_in_order():
+    engine = MagicMock()
+
+    async def pause_and_kill():
+        signals = ContainerSignals(engine, "container", "api")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(signals.apply, pytest.fail)
+            signals.send(signal.SIGSTOP)
+            signals.send(signal.SIGKILL)
+            await signals.wait_until_applied()
+            nursery.cancel_scope.cancel()
+
+    trio.run(pause_and_kill)
+    assert engine.mock_calls == [call.pause("container"), call.kill("container")]

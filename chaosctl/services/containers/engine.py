@@ -92,7 +92,7 @@ class ContainerSignals:
 
     async def wait_until_applied(self) -> None:
         """Wait for the signals that were sent so far."""
-        if self._last_applied and not self._last_applied.is_set():
+        if self._last_applied is not None and not self._last_applied.is_set():
             await self._last_applied.wait()
 
     async def apply(self, report: Callable[[str, str], None]) -> None:
