@@ -16,10 +16,9 @@ examples/mariadb/lost_commit.py reproduces the bug.
 import math
 import re
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
-from functools import wraps
-from typing import Any, ClassVar, ParamSpec, TypeVar
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import Any, ClassVar
 
 import pymysql
 
@@ -27,9 +26,6 @@ from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ConnectionLost
 from chaosctl.services.backends.dialect import StatementRejected
 from chaosctl.services.linux.users import current_user
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 SETUP_STATEMENTS = (
     "CREATE DATABASE IF NOT EXISTS chaosctl",
@@ -55,27 +51,23 @@ MAX_DETACH_S = 5.0
 """Timeout for the server to clean up a closed connection, which normally takes milliseconds."""
 
 
-def _translate_errors(call: Callable[P, T]) -> Callable[P, T]:
+@contextmanager
+def _translate_errors() -> Iterator[None]:
     """Convert PyMySQL's exceptions to those that `Dialect` documents."""
-
-    @wraps(call)
-    def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
-        try:
-            return call(*args, **kwargs)
-        except pymysql.err.MySQLError as error:
-            code = error.args[0] if error.args else 0
-            text = str(error)
-            if code in (LOCK_WAIT_TIMEOUT, DEADLOCK, *ROLLED_BACK_CODES):
-                raise LockTimeout(text) from error
-            if code in DISK_FULL_CODES:
-                raise StatementRejected(text) from error
-            if isinstance(error, pymysql.err.ProgrammingError):
-                raise  # A bug in our SQL.
-            raise ConnectionLost(text) from error
-        except OSError as error:
-            raise ConnectionLost(str(error)) from error
-
-    return wrapper
+    try:
+        yield
+    except pymysql.err.MySQLError as error:
+        code = error.args[0] if error.args else 0
+        text = str(error)
+        if code in (LOCK_WAIT_TIMEOUT, DEADLOCK, *ROLLED_BACK_CODES):
+            raise LockTimeout(text) from error
+        if code in DISK_FULL_CODES:
+            raise StatementRejected(text) from error
+        if isinstance(error, pymysql.err.ProgrammingError):
+            raise  # A bug in our SQL.
+        raise ConnectionLost(text) from error
+    except OSError as error:
+        raise ConnectionLost(str(error)) from error
 
 
 class Session:
@@ -105,7 +97,7 @@ class MariaDbDialect:
         self._address = address
         self._prepared_by: dict[str, int] = {}  # The id of the connection that prepared each gid.
 
-    @_translate_errors
+    @_translate_errors()
     def connect(self) -> Session:
         connection = pymysql.connect(
             # The address names an abstract socket, which has no file. Python writes its leading "@" as a null byte.
@@ -130,7 +122,7 @@ class MariaDbDialect:
             raise OSError("closed")
         return int(sock.fileno())
 
-    @_translate_errors
+    @_translate_errors()
     def take_over(self, session: Session) -> None:
         deadline = time.monotonic() + MAX_DETACH_S
         _kill_other_connections(session, deadline)
@@ -138,13 +130,13 @@ class MariaDbDialect:
         for statement in SETUP_STATEMENTS:
             session.run(statement)
 
-    @_translate_errors
+    @_translate_errors()
     def begin(self, session: Session, gid: str | None, lock_timeout_s: float) -> None:
         session.run(f"SET innodb_lock_wait_timeout = {max(1, math.ceil(lock_timeout_s))}")
         session.run("BEGIN" if gid is None else f"XA START {_xid(session, gid)}")
         session.gid = gid
 
-    @_translate_errors
+    @_translate_errors()
     def lock_and_get(self, session: Session, key: str) -> bytes | None:
         """Lock and read a row. A missing key is locked by inserting a NULL placeholder."""
         query = "SELECT `value` FROM `rows` WHERE `key` = %s FOR UPDATE"
@@ -154,7 +146,7 @@ class MariaDbDialect:
             rows = session.run(query, key.encode())
         return rows[0][0] if rows else None
 
-    @_translate_errors
+    @_translate_errors()
     def put(self, session: Session, rows: Mapping[str, bytes | None]) -> None:
         for key, value in rows.items():
             if value is None:
@@ -162,13 +154,13 @@ class MariaDbDialect:
             else:
                 session.run("REPLACE INTO `rows` VALUES (%s, %s)", key.encode(), value)
 
-    @_translate_errors
+    @_translate_errors()
     def scan(self, session: Session, prefix: str) -> dict[str, bytes]:
         start = prefix.encode()
         query = "SELECT `key`, `value` FROM `rows` WHERE LEFT(`key`, %s) = %s AND `value` IS NOT NULL"
         return {key.decode(): value for key, value in session.run(query, len(start), start)}
 
-    @_translate_errors
+    @_translate_errors()
     def commit(self, session: Session) -> None:
         if session.gid is None:
             session.run("COMMIT")
@@ -176,7 +168,7 @@ class MariaDbDialect:
             session.run(f"XA END {_xid(session, session.gid)}")
             session.run(f"XA COMMIT {_xid(session, session.gid)} ONE PHASE")
 
-    @_translate_errors
+    @_translate_errors()
     def rollback(self, session: Session) -> None:
         if session.gid is None:
             session.run("ROLLBACK")
@@ -185,13 +177,13 @@ class MariaDbDialect:
             session.run(f"XA END {_xid(session, session.gid)}")
         session.run(f"XA ROLLBACK {_xid(session, session.gid)}")
 
-    @_translate_errors
+    @_translate_errors()
     def prepare(self, session: Session, gid: str) -> None:
         self._prepared_by[gid] = session.connection.thread_id()
         session.run(f"XA END {_xid(session, gid)}")
         session.run(f"XA PREPARE {_xid(session, gid)}")
 
-    @_translate_errors
+    @_translate_errors()
     def finish(self, session: Session, gid: str, *, commits: bool) -> bool:
         """End a prepared transaction once its connection has released it. Return False if there is no such gid.
 
@@ -210,13 +202,13 @@ class MariaDbDialect:
                 raise ConnectionLost(f"the connection that prepared {gid} does not end")
             time.sleep(POLL_S)
 
-    @_translate_errors
+    @_translate_errors()
     def in_doubt(self, session: Session) -> list[str]:
         rows = session.run("XA RECOVER")
         xids = [xid for _format, _first_length, _second_length, xid in rows]
         return [xid.decode() if isinstance(xid, bytes) else str(xid) for xid in xids]
 
-    @_translate_errors
+    @_translate_errors()
     def ping(self, session: Session) -> None:
         session.connection.ping(reconnect=False)
 

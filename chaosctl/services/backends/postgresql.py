@@ -7,9 +7,9 @@ So every transaction sets `lock_timeout`.
 A gid is the global id of a distributed transaction, under which the server keeps it once it is prepared.
 """
 
-from collections.abc import Callable, Mapping
-from functools import wraps
-from typing import ClassVar, ParamSpec, TypeVar
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import ClassVar
 
 import psycopg
 from psycopg import errors
@@ -17,9 +17,6 @@ from psycopg import errors
 from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ConnectionLost
 from chaosctl.services.backends.dialect import StatementRejected
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 CREATE_TABLE = "CREATE TABLE IF NOT EXISTS rows (key text PRIMARY KEY, value bytea)"
 LOCK_ROW = "SELECT value FROM rows WHERE key = %s FOR UPDATE"
@@ -35,22 +32,18 @@ REJECTIONS = (errors.DiskFull, errors.DuplicateObject, errors.OutOfMemory)
 """The last one is how PostgreSQL reports that it has too many prepared transactions."""
 
 
-def _translate_errors(call: Callable[P, T]) -> Callable[P, T]:
+@contextmanager
+def _translate_errors() -> Iterator[None]:
     """Convert psycopg's exceptions to those that `Dialect` documents."""
-
-    @wraps(call)
-    def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
-        try:
-            return call(*args, **kwargs)
-        except LOCK_ERRORS as error:
-            raise LockTimeout(str(error)) from error
-        except REJECTIONS as error:
-            first_line, _, _hints = str(error).partition("\n")
-            raise StatementRejected(first_line) from error
-        except (psycopg.OperationalError, psycopg.InterfaceError, OSError) as error:
-            raise ConnectionLost(str(error)) from error
-
-    return wrapper
+    try:
+        yield
+    except LOCK_ERRORS as error:
+        raise LockTimeout(str(error)) from error
+    except REJECTIONS as error:
+        first_line, _, _hints = str(error).partition("\n")
+        raise StatementRejected(first_line) from error
+    except (psycopg.OperationalError, psycopg.InterfaceError, OSError) as error:
+        raise ConnectionLost(str(error)) from error
 
 
 class PostgreSqlDialect:
@@ -62,7 +55,7 @@ class PostgreSqlDialect:
         self._address = address
         self._client_name = client_name
 
-    @_translate_errors
+    @_translate_errors()
     def connect(self) -> psycopg.Connection:
         return psycopg.connect(
             host=self._address,
@@ -80,17 +73,17 @@ class PostgreSqlDialect:
         except psycopg.Error as error:
             raise OSError(str(error)) from error
 
-    @_translate_errors
+    @_translate_errors()
     def take_over(self, connection: psycopg.Connection) -> None:
         connection.execute(TERMINATE_OTHER_CONNECTIONS, (self._client_name,))
         connection.execute(CREATE_TABLE)
 
-    @_translate_errors
+    @_translate_errors()
     def begin(self, connection: psycopg.Connection, gid: str | None, lock_timeout_s: float) -> None:  # noqa: ARG002 - only `prepare` needs the gid.
         timeout_ms = max(1, round(lock_timeout_s * 1000))  # 0 would disable the timeout.
         connection.execute(f"BEGIN; SET LOCAL lock_timeout = {timeout_ms}")
 
-    @_translate_errors
+    @_translate_errors()
     def lock_and_get(self, connection: psycopg.Connection, key: str) -> bytes | None:
         """Lock and read a row. A missing key is locked by inserting a NULL placeholder.
 
@@ -103,7 +96,7 @@ class PostgreSqlDialect:
             row = connection.execute(LOCK_ROW, (key,)).fetchone()
         return None if row is None or row[0] is None else bytes(row[0])
 
-    @_translate_errors
+    @_translate_errors()
     def put(self, connection: psycopg.Connection, rows: Mapping[str, bytes | None]) -> None:
         for key, value in rows.items():
             if value is None:
@@ -111,24 +104,24 @@ class PostgreSqlDialect:
             else:
                 connection.execute(UPSERT_ROW, (key, value))
 
-    @_translate_errors
+    @_translate_errors()
     def scan(self, connection: psycopg.Connection, prefix: str) -> dict[str, bytes]:
         rows = connection.execute(SCAN_ROWS, (prefix,)).fetchall()
         return {key: bytes(value) for key, value in rows}
 
-    @_translate_errors
+    @_translate_errors()
     def commit(self, connection: psycopg.Connection) -> None:
         connection.execute("COMMIT")
 
-    @_translate_errors
+    @_translate_errors()
     def rollback(self, connection: psycopg.Connection) -> None:
         connection.execute("ROLLBACK")
 
-    @_translate_errors
+    @_translate_errors()
     def prepare(self, connection: psycopg.Connection, gid: str) -> None:
         connection.execute(f"PREPARE TRANSACTION {_quoted(connection, gid)}")
 
-    @_translate_errors
+    @_translate_errors()
     def finish(self, connection: psycopg.Connection, gid: str, *, commits: bool) -> bool:
         verb = "COMMIT" if commits else "ROLLBACK"
         try:
@@ -137,12 +130,12 @@ class PostgreSqlDialect:
             return False
         return True
 
-    @_translate_errors
+    @_translate_errors()
     def in_doubt(self, connection: psycopg.Connection) -> list[str]:
         rows = connection.execute("SELECT gid FROM pg_prepared_xacts ORDER BY prepared, gid").fetchall()
         return [gid for (gid,) in rows]
 
-    @_translate_errors
+    @_translate_errors()
     def ping(self, connection: psycopg.Connection) -> None:
         connection.execute("SELECT 1")
 

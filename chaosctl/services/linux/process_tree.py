@@ -60,6 +60,14 @@ def parent_of(pid: int) -> int:
     return 0
 
 
+def open_files(pid: int) -> Iterator[str]:
+    """Yield the names of a process's open files, the highest descriptors first: they are usually the newest."""
+    with suppress(OSError):  # It has ended, or belongs to another user.
+        for descriptor in reversed(os.listdir(f"/proc/{pid}/fd")):
+            with suppress(OSError):
+                yield os.readlink(f"/proc/{pid}/fd/{descriptor}")
+
+
 def _stop_tree(root: int) -> None:
     """Stop a process and its descendants. They can fork until they are stopped, so search until none is new."""
     _send_signal(root, signal.SIGSTOP)

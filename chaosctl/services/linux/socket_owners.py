@@ -6,18 +6,16 @@ socket, and the nodes' processes are searched for a link "socket:[inode]" in /pr
 The TCP proxy needs this to apply the right faults: a partition between n1 and n2 must not stop a connection from n3.
 """
 
-import os
 import socket
 import struct
 from collections.abc import Iterator, Set
-from contextlib import suppress
 
 from chaosctl.services.linux import netlink
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import RootPids
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
-from chaosctl.services.linux.process_tree import descendants, parent_of
+from chaosctl.services.linux.process_tree import descendants, open_files, parent_of
 
 MAX_RECENT_PIDS = 100
 """Few processes open most connections, so those that did recently are searched first."""
@@ -64,7 +62,7 @@ class SocketOwners:
         if not inodes_by_link:
             return nodes
         for pid in self._candidate_pids():
-            for link in _open_files(pid):
+            for link in open_files(pid):
                 if link not in inodes_by_link:
                     continue
                 inode = inodes_by_link.pop(link)
@@ -115,11 +113,3 @@ def _select_connection(client: Address, server: Address) -> bytes:
     hosts = struct.pack("16s16s", socket.inet_aton(client.host), socket.inet_aton(server.host))
     cookie = struct.pack("=4xII", NO_COOKIE, NO_COOKIE)
     return protocol + ports + hosts + cookie
-
-
-def _open_files(pid: int) -> Iterator[str]:
-    """Yield the names of a process's open files, the highest descriptors first: they are usually the newest."""
-    with suppress(OSError):  # It has ended, or belongs to another user.
-        for descriptor in reversed(os.listdir(f"/proc/{pid}/fd")):
-            with suppress(OSError):
-                yield os.readlink(f"/proc/{pid}/fd/{descriptor}")

@@ -8,10 +8,11 @@ A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
 
 import struct
 from collections.abc import Collection, Container, Iterable, Iterator
-from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import NamedTuple
+
+from chaosctl.services.linux.process_tree import open_files
 
 # States of a socket, from linux/tcp_states.h.
 ESTABLISHED = 1
@@ -79,12 +80,7 @@ def has_listener(ports: Collection[int]) -> bool:
 def has_tcp_socket(pids: Iterable[int]) -> bool:
     """Return whether one of these processes listens or is connected, in the network namespace of the caller."""
     socket_links = {f"socket:[{socket.inode}]" for socket in parse_tcp_table(read_tcp_table())}
-    for pid in pids:
-        with suppress(OSError):  # The process may exit, or close a file.
-            descriptors = Path(f"/proc/{pid}/fd").iterdir()
-            if any(str(descriptor.readlink()) in socket_links for descriptor in descriptors):
-                return True
-    return False
+    return any(not socket_links.isdisjoint(open_files(pid)) for pid in pids)
 
 
 def _decode_host(digits: str) -> IPv4Address | IPv6Address:
