@@ -1,17 +1,20 @@
 """What keeps the user's data and secrets safe in a Compose project. The engine and Compose are stand-ins here."""
 
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import MagicMock
+from unittest.mock import MagicMock, call
 
 import pytest
+import trio
 
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService
 from chaosctl.experiment.model import ContainerTable, ServiceNames, ServiceTable, SystemTable
 from chaosctl.services.containers import project
 from chaosctl.services.containers.container import MAX_QUOTED_CHARS, AttachedContainer, Container
+from chaosctl.services.containers.engine import ContainerSignals
 from chaosctl.support.errors import RunError
 from chaosctl.support.masking import mask
 
@@ -29,8 +32,10 @@ def containers_with(monkeypatch):
     monkeypatch.setattr(project, "connect_to_engine", MagicMock)
     monkeypatch.setattr(project, "this_owner", lambda: owner)
 
-    def prepare(**settings):
-        original = ComposeProject({"api": ComposeService("api", settings, mounts=[])}, settings={})
+    def prepare(project_secrets=(), **settings):
+        original = ComposeProject(
+            {"api": ComposeService("api", settings, mounts=[])}, {"secrets": dict(project_secrets)}
+        )
         monkeypatch.setattr(project, "read_project", lambda _files, _variables: original)
         return project.Containers(SAVED_SYSTEM, omitted_folders=[])
 
@@ -40,6 +45,25 @@ def containers_with(monkeypatch):
 def test_a_saved_experiment_is_refused_if_its_compose_file_now_reaches_real_data(containers_with):
     with pytest.raises(RunError, match="api now has the volumes of container:real-db"):
         containers_with(volumes_from=["container:real-db"])
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("cap_add", "ALL"),
+        ("cap_add", "SYS_ADMIN"),
+        ("cap_add", "cap_sys_module"),
+        ("cap_add", "NET_ADMIN"),
+        ("security_opt", "systempaths=unconfined"),
+    ],
+)
+def test_a_privilege_that_reaches_beyond_the_container_is_refused(containers_with, key, value):
+    with pytest.raises(RunError, match=f"has `{key}: {value}`"):
+        containers_with(**{key: [value]})
+
+
+def test_capabilities_that_stay_inside_the_container_are_accepted(containers_with):
+    containers_with(cap_drop=["ALL"], cap_add=["CAP_CHOWN", "setuid", "IPC_LOCK"], security_opt=["no-new-privileges"])
 
 
 def test_a_run_leaves_no_folder_whose_random_name_a_later_run_could_get(containers_with):
@@ -59,6 +83,14 @@ def test_the_secret_in_a_build_argument_is_masked(containers_with, name):
     assert "sk_test_4eC39" not in mask("RUN ./configure sk_test_4eC39")
 
 
+@pytest.mark.parametrize("definition", [{"file": "token.txt"}, {"environment": "NPM", "content": "npm_7Hq2x"}])
+def test_a_secret_that_only_a_build_uses_is_masked(containers_with, definition):
+    Path("token.txt").write_text("npm_7Hq2x\n")
+    containers_with(project_secrets={"npm": definition}, build={"secrets": [{"source": "npm"}]})
+
+    assert "npm_7Hq2x" not in mask("npm error 401: npm_7Hq2x is invalid")
+
+
 def test_the_end_of_a_secret_is_masked_where_an_error_cuts_the_output_of_docker(monkeypatch):
     secret = "eyJhbGciOiJI" + "x" * MAX_QUOTED_CHARS
     monkeypatch.setenv("TOKEN", secret)
@@ -68,3 +100,19 @@ def test_the_end_of_a_secret_is_masked_where_an_error_cuts_the_output_of_docker(
 
     with pytest.raises(SystemExit, match=r"\$\{TOKEN\} is invalid"):
         AttachedContainer(Container("api", "anchor", "socket"), listening={}, abort=sys.exit)
+
+
+def test_waiting_for_signals_ends_when_the_engine_has_applied_all_in_order():
+    engine = MagicMock()
+
+    async def pause_and_kill():
+        signals = ContainerSignals(engine, "container", "api")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(signals.apply, pytest.fail)
+            signals.send(signal.SIGSTOP)
+            signals.send(signal.SIGKILL)
+            await signals.wait_until_applied()
+            nursery.cancel_scope.cancel()
+
+    trio.run(pause_and_kill)
+    assert engine.mock_calls == [call.pause("container"), call.kill("container")]

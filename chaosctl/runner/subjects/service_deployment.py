@@ -15,8 +15,8 @@ from chaosctl.runner.drivers import Driver, Steps
 from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.subjects.deployment import Deployment, Parts
 from chaosctl.runner.trials.driver import Search
-from chaosctl.services.linux.packets import PacketNetwork
-from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.adapter.instructions import once_node
+from chaosctl.services.linux.carrier import Carrier, Run
 from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ class ServiceDeployment(Deployment):
     `why_no_power_cut` says why this machine cannot cut the power of a disk, and is empty if it can.
     """
 
-    def __init__(self, parts: Parts, carrier: TcpProxy | PacketNetwork, why_no_power_cut: str) -> None:
+    def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
         super().__init__(parts)
         self._carrier = carrier
         self._why_no_power_cut = why_no_power_cut
@@ -49,14 +49,21 @@ class ServiceDeployment(Deployment):
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
         report = self.parts.journal.beyond_network_faults
         runtime.on_signal = self._carrier.repeat_signal
-        await self._carrier.carry(self._router.network, runtime, runtime.root_pids, report, self._router.labeller)
+        await self._carrier.carry(Run(self._router.network, runtime, runtime.root_pids, report, self._router.labeller))
 
     async def _prepare_start(self, ready_nodes: list[str]) -> None:
         await self._carrier.prepare_start(ready_nodes)
 
     async def _start_group(self, nodes: list[str]) -> None:
-        """Also wait for containers that exit at first, and rely on their `restart`."""
+        """Begin with the node that runs the `once` programs. Wait for containers that rely on their `restart`."""
         clock = self.parts.clock
+        failed = self.parts.members.start_failures
+        if (first := once_node(self.parts.experiment.system)) and first in nodes:
+            self.parts.members.start(first)
+            member = self.parts.members.by_name[first]
+            await clock.wait_while(lambda: not member.has_run_once_programs and not failed)
+            nodes = [] if failed else [node for node in nodes if node != first]
+
         deadlines_ns = {
             node: clock.now_ns() + to_ns(service.start_timeout)
             for name, service in self.parts.experiment.system.services.items()
@@ -64,7 +71,6 @@ class ServiceDeployment(Deployment):
             if service.container and service.container.restarts
         }
         await super()._start_group(nodes)
-        failed = self.parts.members.start_failures
 
         def may_still_start(node: str) -> bool:
             return node in deadlines_ns and clock.now_ns() < deadlines_ns[node]
