@@ -65,8 +65,8 @@ def reference() -> str:
     lines = [INTRODUCTION]
     for title, table in TABLES.items():
         lines += [f"### {title}", "", *_prose(table), ""]
-        rows = [(f"`{key}`", default, text) for key, default, text in _own_keys(table)]
-        lines += _table(("key", "default", "meaning"), rows)
+        keys = [(f"`{key}`", default, text) for key, default, text in _own_keys(table)]
+        lines += _table(("key", "default", "meaning"), keys)
     lines += [
         "### Latency",
         "",
