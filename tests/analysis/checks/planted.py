@@ -3,7 +3,7 @@
 A transaction is `process: micro-operations`. `A; B` means that A ends before B starts, and `A | B` that they are
 concurrent. `0 fail:` is a transaction that aborted, and `2*:` one that is still open during the next group.
 
-The names are those of Adya's thesis and of Elle. `chaosctl/analysis/checks/isolation/anomalies.py` defines them.
+The names are those of Adya's thesis and of Elle. `chaosctl/analysis/checks/isolation/levels.py` defines them.
 """
 
 PLANTED_ANOMALIES = [

@@ -2,7 +2,7 @@
 
 `txn_stores.py` has the stores, and its `parse_history` explains the notation. In "0: +x1; 1: x[]", process 0
 appends 1 to list x, and then process 1 reads x as empty. Anomalies have Adya's names, such as G1c:
-`chaosctl/analysis/checks/isolation/anomalies.py` defines them.
+`chaosctl/analysis/checks/isolation/levels.py` defines them.
 """
 
 from collections import Counter
@@ -14,8 +14,7 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.analysis.checks.isolation.anomalies import MEANINGS, SUFFIXES
-from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.analysis.checks.isolation.levels import LEVELS, MEANINGS, SUFFIXES
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.decide import judge_check

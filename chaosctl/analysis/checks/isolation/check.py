@@ -1,22 +1,20 @@
 """The check `isolation`, for any of the `levels`.
 
-It infers from the reads which transaction must come before which: the dependency graph. Then it finds the `anomalies`
+It infers from the reads which transaction must come before which: the dependency graph. Then it finds the anomalies
 that the level forbids, most of which are cycles in this graph, and reports the smallest example of each. A history
 without anomalies passes only if its reads gave the check something to compare.
 """
 
 from chaosctl.analysis.checks.evidence import caller_name, count_text
-from chaosctl.analysis.checks.isolation.anomalies import Anomaly
 from chaosctl.analysis.checks.isolation.cycles import cycles_of
-from chaosctl.analysis.checks.isolation.graph import IS_RW, Edge, EdgeKind
-from chaosctl.analysis.checks.isolation.inference import Inference, explain_edge, link_conflicts
+from chaosctl.analysis.checks.isolation.graph import IS_RW, EdgeKind
+from chaosctl.analysis.checks.isolation.inference import Anomaly, Inference
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.checks.isolation.list_append import ListAppend
 from chaosctl.analysis.checks.isolation.rw_register import RwRegister
 from chaosctl.analysis.checks.isolation.saturation import MAX_SATURATED_TXNS
 from chaosctl.analysis.checks.isolation.txns import (
     InvalidHistory,
-    TxnNumber,
     data_type_of,
     micro_ops_text,
     txns_of,
@@ -69,10 +67,10 @@ class Isolation:
         level = LEVELS[self.level_name]
         txns = txns_of(recording)
         infer = ListAppend if data_type_of(txns) == "list-append" else RwRegister
-        inference: Inference = infer(txns, recording.info.initial_value, level)
+        inference = infer(txns, recording.info.initial_value, level)
         if "G-SI" in level.forbids:  # Snapshot isolation: two writers of one key must not overlap.
-            link_conflicts(inference.graph)
-        anomalies = [anomaly for anomaly in inference.anomalies if anomaly.name in level.forbids]
+            inference.graph.link_conflicts()
+        anomalies = [anomaly for anomaly in inference.anomalies if anomaly.kind in level.forbids]
         anomalies += cycles_of(inference.graph, level)
         if anomalies:
             return _report_anomalies(inference, anomalies)
@@ -124,47 +122,34 @@ def _report_anomalies(inference: Inference, anomalies: list[Anomaly]) -> CheckRe
 
 def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:
     """Describe an anomaly: its transactions, and the reason for each edge."""
-    names = _short_names(anomaly)
+    names = anomaly.short_names
     evidence = []
     for number, name in list(names.items())[:MAX_SHOWN_TXNS]:
         call = inference.txns[number].call
         text = f"{name} is {caller_name(call)}: {micro_ops_text(call.last.value)}{OUTCOME_NOTES[call.outcome]}"
         evidence.append(Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time))
 
-    # The lines of an anomaly name transactions by number. If transaction 57 comes first here, "{T57}" becomes "T1".
-    placeholders = {f"T{number}": name for number, name in names.items()}
-    evidence += [Evidence(line.format_map(placeholders)) for line in anomaly.lines]
-
+    if anomaly.explanation:
+        evidence.append(Evidence(anomaly.explanation))
     for edge in anomaly.edges[:MAX_SHOWN_TXNS]:
         order = f"{names[edge.before]} < {names[edge.after]}"
-        evidence.append(Evidence(f"{order} ({_edge_label(edge.kind)}): {_edge_reason(inference, edge, names)}"))
+        evidence.append(Evidence(f"{order} ({_edge_label(edge.kind)}): {inference.explain_edge(edge, names)}"))
     return evidence
 
 
 def _cycle_diagram(inference: Inference, anomaly: Anomaly) -> Cycle:
     """Return the data for the drawing, which names each transaction by the row of its invocation."""
-    names = _short_names(anomaly)
+    names = anomaly.short_names
     steps = [
         CycleStep(
             before=inference.txns[edge.before].begin_row,
             after=inference.txns[edge.after].begin_row,
             kind=_edge_label(edge.kind),
-            why=_edge_reason(inference, edge, names),
+            why=inference.explain_edge(edge, names),
         )
         for edge in anomaly.edges
     ]
     return Cycle(name=anomaly.name, meaning=anomaly.meaning, steps=steps)
-
-
-def _short_names(anomaly: Anomaly) -> dict[TxnNumber, str]:
-    """Name the transactions of an anomaly T1, T2 and so on."""
-    distinct = dict.fromkeys(anomaly.txns)
-    return {number: f"T{position}" for position, number in enumerate(distinct, start=1)}
-
-
-def _edge_reason(inference: Inference, edge: Edge, names: dict[TxnNumber, str]) -> str:
-    """Return the sentence that says why one transaction must come before the other, with their short names."""
-    return explain_edge(inference, edge).format(a=names[edge.before], b=names[edge.after])
 
 
 def _edge_label(kind: EdgeKind) -> str:

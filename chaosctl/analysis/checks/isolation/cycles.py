@@ -17,22 +17,23 @@ budget. It goes on until it has at least one cycle, so the budget never changes 
 
 from bisect import bisect_right
 from collections import defaultdict, deque
+from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-from chaosctl.analysis.checks.isolation.anomalies import SUFFIXES, Anomaly
 from chaosctl.analysis.checks.isolation.graph import (
     IS_RW,
     KIND_BITS,
     KIND_MASK,
-    RW_KINDS,
-    WW_KINDS,
+    RW_BY_ORDER,
+    WW_BY_ORDER,
     Edge,
     EdgeKind,
     Graph,
     View,
+    kinds_up_to,
 )
-from chaosctl.analysis.checks.isolation.inference import is_lost_update
+from chaosctl.analysis.checks.isolation.inference import Anomaly
 from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.txns import TxnNumber
 from chaosctl.analysis.history.records import END_OF_TIME
@@ -60,17 +61,16 @@ def cycles_of(graph: Graph, level: Level) -> list[Anomaly]:
     anomalies: list[Anomaly] = []
     unreported_names = set(level.forbids)
     reported_txns: set[TxnNumber] = set()
-    respected_orders = [order for order in Order if order <= level.order]
-    for order in respected_orders:
+    for order in level.orders:
         for cycle_type in _cycle_types(order):
             if cycle_type.name not in unreported_names:
                 continue
-            view = View(graph, suspects, cycle_type.kinds, order, nonadjacent_rw=cycle_type.nonadjacent_rw)
+            view = cycle_type.view(graph, suspects)
             # One anomaly usually causes further, less severe cycles around it. So each component is reported once.
             components = [component for component in view.components() if reported_txns.isdisjoint(component)]
             reported_txns.update(*components)
 
-            examples = _example_anomalies(graph, cycle_type, order, components[:MAX_COMPONENTS])
+            examples = _example_anomalies(graph, cycle_type, components[:MAX_COMPONENTS])
             if examples:
                 anomalies += examples
                 unreported_names.remove(cycle_type.name)
@@ -81,65 +81,65 @@ def _txns_on_forbidden_cycles(graph: Graph, level: Level) -> set[TxnNumber]:
     """Find them in one pass over the graph, which is all that a valid history costs."""
     forbidden = [cycle_type for cycle_type in _cycle_types(level.order) if cycle_type.name in level.forbids]
     widest = forbidden[-1]  # The last type has the edges of all the others.
-    view = View(graph, range(len(graph.txns)), widest.kinds, level.order, nonadjacent_rw=widest.nonadjacent_rw)
+    view = widest.view(graph, range(len(graph.txns)))
     return {number for component in view.components() for number in component}
 
 
 @dataclass(frozen=True)
 class _CycleType:
-    """Cycles that consist of edges in `kinds` and have at least one in `required`."""
+    """Cycles that consist of edges in `kinds` and have at least one in `required`. They may follow `order`."""
 
     name: str
+    order: Order
     kinds: tuple[EdgeKind, ...]
     required: tuple[EdgeKind, ...]
     nonadjacent_rw: bool = False
     """Whether two rw edges in a row are ruled out."""
 
+    def view(self, graph: Graph, txn_numbers: Iterable[TxnNumber]) -> View:
+        """Return the subgraph of these transactions in which such cycles lie."""
+        return View(graph, txn_numbers, self.kinds, self.order, nonadjacent_rw=self.nonadjacent_rw)
+
 
 def _cycle_types(order: Order) -> list[_CycleType]:
     """Return the types of cycle, most severe first. The search for G-single also finds G-nonadjacent."""
-    ww = WW_KINDS[order]
+    ww = kinds_up_to(order, WW_BY_ORDER)
     ww_wr = (*ww, EdgeKind.WR)
-    rw = RW_KINDS[order]
+    rw = kinds_up_to(order, RW_BY_ORDER)
+    conflict = (EdgeKind.CONFLICT,)
     return [
-        _CycleType("G0", kinds=ww, required=ww),
-        _CycleType("G1c", kinds=ww_wr, required=(EdgeKind.WR,)),
-        _CycleType("G-single", kinds=(*ww_wr, *rw), required=rw, nonadjacent_rw=True),
-        _CycleType("G-SI", kinds=(*ww_wr, *rw, EdgeKind.CONFLICT), required=(EdgeKind.CONFLICT,), nonadjacent_rw=True),
-        _CycleType("G2-item", kinds=(*ww_wr, *rw), required=rw),
+        _CycleType("G0", order, kinds=ww, required=ww),
+        _CycleType("G1c", order, kinds=ww_wr, required=(EdgeKind.WR,)),
+        _CycleType("G-single", order, kinds=(*ww_wr, *rw), required=rw, nonadjacent_rw=True),
+        _CycleType("G-SI", order, kinds=(*ww_wr, *rw, *conflict), required=conflict, nonadjacent_rw=True),
+        _CycleType("G2-item", order, kinds=(*ww_wr, *rw), required=rw),
     ]
 
 
-def _example_anomalies(
-    graph: Graph, cycle_type: _CycleType, order: Order, components: list[list[TxnNumber]]
-) -> list[Anomaly]:
+def _example_anomalies(graph: Graph, cycle_type: _CycleType, components: list[list[TxnNumber]]) -> list[Anomaly]:
     """Return one cycle of this type for each component that has one."""
     anomalies = []
     for component in components:
-        cycle = _example_cycle(graph, cycle_type, order, component, budget=MAX_VISITED_EDGES // len(components))
-        if cycle is not None:
+        if cycle := _example_cycle(graph, cycle_type, component, budget=MAX_VISITED_EDGES // len(components)):
             anomaly = Anomaly(
-                name=_classify(cycle) + SUFFIXES[order],
+                kind=_classify(cycle),
                 txns=tuple(edge.before for edge in cycle),
                 edges=tuple(cycle),
-                is_lost_update=is_lost_update(graph, cycle),
+                order=cycle_type.order,
+                is_lost_update=_is_lost_update(graph, cycle),
             )
             anomalies.append(anomaly)
     return anomalies
 
 
-def _example_cycle(
-    graph: Graph, cycle_type: _CycleType, order: Order, component: list[TxnNumber], budget: int
-) -> list[Edge] | None:
+def _example_cycle(graph: Graph, cycle_type: _CycleType, component: list[TxnNumber], budget: int) -> list[Edge] | None:
     """Return a short cycle of this type within one component."""
     if cycle_type.nonadjacent_rw:
         # First try without a second rw edge, since G-single is the more severe anomaly.
-        kinds_without_rw = [kind for kind in cycle_type.kinds if not IS_RW[kind]]
-        cycle = _shortest_cycle(View(graph, component, kinds_without_rw, order), cycle_type, budget, must_find=False)
-        if cycle is not None:
+        without_rw = View(graph, component, [kind for kind in cycle_type.kinds if not IS_RW[kind]], cycle_type.order)
+        if cycle := _shortest_cycle(without_rw, cycle_type, budget, must_find=False):
             return cycle
-    view = View(graph, component, cycle_type.kinds, order, nonadjacent_rw=cycle_type.nonadjacent_rw)
-    return _shortest_cycle(view, cycle_type, budget, must_find=True)
+    return _shortest_cycle(cycle_type.view(graph, component), cycle_type, budget, must_find=True)
 
 
 def _shortest_cycle(view: View, cycle_type: _CycleType, budget: int, *, must_find: bool) -> list[Edge] | None:
@@ -147,18 +147,15 @@ def _shortest_cycle(view: View, cycle_type: _CycleType, budget: int, *, must_fin
 
     With `must_find`, the search exceeds its budget until it has found one.
     """
-    paths = PathFinder(view)
+    paths = _PathFinder(view)
     shortest_so_far: list[Edge] | None = None
-    for before, after, kind in view.edges(cycle_type.required):
+    for edge in view.edges(cycle_type.required):
         if paths.visited_count > budget and (shortest_so_far is not None or not must_find):
             break
         # To beat a cycle of 5 edges, the new one may have 4: the required edge and a path of 3.
         max_length = None if shortest_so_far is None else len(shortest_so_far) - 2
-        hops = paths.shortest(after, before, is_closed_by_rw=IS_RW[kind], max_length=max_length)
-        if hops is not None:
-            shortest_so_far = [Edge(before, after, kind)]
-            for number, hop_kind in hops:
-                shortest_so_far.append(Edge(shortest_so_far[-1].after, number, hop_kind))
+        if path := paths.way_back(edge, max_length):
+            shortest_so_far = [edge, *path]
             if len(shortest_so_far) == MIN_CYCLE_LENGTH:
                 break
     return shortest_so_far
@@ -178,10 +175,22 @@ def _classify(cycle: list[Edge]) -> str:
     return "G2-item" if has_adjacent_rw else "G-nonadjacent"
 
 
+def _is_lost_update(graph: Graph, cycle: list[Edge]) -> bool:
+    """Return whether a cycle has two transactions, of which one updated a key without seeing the other's write."""
+    missed_write_kinds = (EdgeKind.RW, EdgeKind.CONFLICT)
+    if len(cycle) != 2 or any(edge.kind not in (EdgeKind.WW, *missed_write_kinds) for edge in cycle):
+        return False
+    for updater, other, kind in cycle:
+        saw_no_write = kind in missed_write_kinds and updater not in graph.successors(other, EdgeKind.WR)
+        if saw_no_write and graph.txns[updater].updated_keys() & graph.txns[other].written_keys():
+            return True
+    return False
+
+
 # Shortest paths, for the examples.
 
 
-Hop = tuple[TxnNumber, EdgeKind]
+_Hop = tuple[TxnNumber, EdgeKind]
 """The next transaction on a path, and the kind of edge that leads to it."""
 
 _SearchNode = tuple[TxnNumber, bool]
@@ -194,7 +203,7 @@ _SuffixStarts = dict[int | None, int]
 """Where the visited suffix begins. Session order has one suffix per process. Real time has a single one, under None."""
 
 
-class PathFinder:
+class _PathFinder:
     """Breadth-first search in a view. `visited_count` counts the work of all searches, for the caller's budget.
 
     A `View` is a part of the graph of transactions. Snapshot isolation allows cycles with two rw edges in a row, so a
@@ -222,16 +231,13 @@ class PathFinder:
         for number in view.txn_numbers:
             self._sessions[txns[number].process].append(number)
 
-    def shortest(
-        self, source: TxnNumber, target: TxnNumber, *, is_closed_by_rw: bool, max_length: int | None = None
-    ) -> list[Hop] | None:
-        """Return a shortest path of at most `max_length` edges, or None.
+    def way_back(self, edge: Edge, max_length: int | None) -> list[Edge] | None:
+        """Return a shortest path of at most `max_length` edges that closes `edge` to a cycle, or None.
 
-        The caller joins the path into a cycle, with an edge from `target` back to `source`. If that is an rw edge,
-        and the view rules out two in a row, the path may neither start nor end with one.
+        If `edge` is rw, and the view rules out two in a row, the path may neither start nor end with one.
         """
         view = self.view
-        start = (source, is_closed_by_rw and view.nonadjacent_rw)
+        start = (edge.after, IS_RW[edge.kind] and view.nonadjacent_rw)
         parents: _Parents = {start: None}
         queue = deque([(start, 0)])
         suffix_starts: _SuffixStarts = {}
@@ -239,8 +245,8 @@ class PathFinder:
         while queue:
             current, length = queue.popleft()
             number, came_by_rw = current
-            clashes_with_closing_edge = came_by_rw and is_closed_by_rw
-            if number == target and not clashes_with_closing_edge:
+            clashes_with_closing_edge = came_by_rw and IS_RW[edge.kind]
+            if number == edge.before and not clashes_with_closing_edge:
                 return _path_to(parents, current)
             if length == max_length:
                 continue
@@ -255,7 +261,7 @@ class PathFinder:
                     queue.append((following, length + 1))
         return None
 
-    def _dependents(self, number: TxnNumber, *, allow_rw: bool) -> list[Hop]:
+    def _dependents(self, number: TxnNumber, *, allow_rw: bool) -> list[_Hop]:
         """Return the hops along a transaction's stored edges."""
         return [
             (edge >> KIND_BITS, EdgeKind(edge & KIND_MASK))
@@ -286,11 +292,12 @@ class PathFinder:
         return txn_numbers[start:end]
 
 
-def _path_to(parents: _Parents, current: _SearchNode) -> list[Hop]:
+def _path_to(parents: _Parents, current: _SearchNode) -> list[Edge]:
     """Follow the parents back to the start, and return the path from there."""
-    hops = []
+    path = []
     while (parent := parents[current]) is not None:
-        number, _came_by_rw = current
+        after, _ = current
         current, kind = parent
-        hops.append((number, kind))
-    return hops[::-1]
+        before, _ = current
+        path.append(Edge(before, after, kind))
+    return path[::-1]

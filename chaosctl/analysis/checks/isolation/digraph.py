@@ -1,10 +1,11 @@
-"""Textbook algorithms on directed graphs whose nodes are 0 to n - 1.
+"""Textbook algorithms on directed graphs. In an `Adjacency`, the nodes are 0 to n - 1.
 
 The checks of isolation use them to find cycles between transactions. None of them recurses, because a path can be as
 long as the history.
 """
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
+from typing import Any
 
 Adjacency = list[list[int]]
 """The successors of each node."""
@@ -33,6 +34,32 @@ def reachability(adjacent: Adjacency, node_limit: int) -> list[int] | None:
             if successor < node_limit:
                 reachable[node] |= 1 << successor
     return reachable
+
+
+def break_cycles(neighbors: dict[Hashable, dict[Hashable, Any]]) -> None:
+    """Search depth first, and delete each edge that leads back into the current path. No cycle is then left.
+
+    `neighbors[a][b]` is the label of the edge from a to b.
+    """
+    finished: set[Hashable] = set()
+    for root in list(neighbors):
+        if root in finished:
+            continue
+        path = [(root, iter(list(neighbors[root])))]
+        on_path = {root}
+        while path:
+            node, untried = path[-1]
+            for neighbor in untried:
+                if neighbor in on_path:
+                    del neighbors[node][neighbor]
+                elif neighbor not in finished and neighbor in neighbors:
+                    path.append((neighbor, iter(list(neighbors[neighbor]))))
+                    on_path.add(neighbor)
+                    break
+            else:  # All neighbors are done: backtrack.
+                path.pop()
+                on_path.discard(node)
+                finished.add(node)
 
 
 def _topological_order(adjacent: Adjacency) -> list[int] | None:

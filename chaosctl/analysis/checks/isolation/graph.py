@@ -55,22 +55,16 @@ PackedEdge = int
 KIND_BITS = 4
 KIND_MASK = (1 << KIND_BITS) - 1
 
-WW_KINDS = {
-    Order.NONE: (EdgeKind.WW,),
-    Order.PROCESS: (EdgeKind.WW, EdgeKind.WW_PROCESS),
-    Order.REALTIME: (EdgeKind.WW, EdgeKind.WW_PROCESS, EdgeKind.WW_REALTIME),
-}
-"""The ww edges that count for a level with each order."""
+WW_BY_ORDER = {Order.NONE: EdgeKind.WW, Order.PROCESS: EdgeKind.WW_PROCESS, Order.REALTIME: EdgeKind.WW_REALTIME}
+RW_BY_ORDER = {Order.NONE: EdgeKind.RW, Order.PROCESS: EdgeKind.RW_PROCESS, Order.REALTIME: EdgeKind.RW_REALTIME}
 
-RW_KINDS = {
-    Order.NONE: (EdgeKind.RW,),
-    Order.PROCESS: (EdgeKind.RW, EdgeKind.RW_PROCESS),
-    Order.REALTIME: (EdgeKind.RW, EdgeKind.RW_PROCESS, EdgeKind.RW_REALTIME),
-}
-"""The rw edges that count for a level with each order."""
-
-IS_RW = [kind in RW_KINDS[Order.REALTIME] for kind in EdgeKind]
+IS_RW = [kind in RW_BY_ORDER.values() for kind in EdgeKind]
 """Indexed by `EdgeKind`: whether it is RW or one of its variants. CONFLICT does not count as rw."""
+
+
+def kinds_up_to(order: Order, kind_by_order: dict[Order, EdgeKind]) -> tuple[EdgeKind, ...]:
+    """Return the variants of ww or of rw that count for a level with this order."""
+    return tuple(kind for needed_order, kind in kind_by_order.items() if needed_order <= order)
 
 
 class Edge(NamedTuple):
@@ -96,6 +90,18 @@ class Graph:
     def successors(self, number: TxnNumber, kind: EdgeKind) -> list[TxnNumber]:
         """Return the targets of a transaction's edges of one kind."""
         return [edge >> KIND_BITS for edge in self.outgoing[number] if edge & KIND_MASK == kind]
+
+    def link_conflicts(self) -> None:
+        """Add a CONFLICT edge wherever a transaction missed a write of another (rw), and both wrote the same key.
+
+        Under snapshot isolation the two cannot have overlapped (Adya's G-SIa). The reader missed the other's write, so
+        it cannot be the later one. It must have ended before the other began.
+        """
+        written_keys = [txn.written_keys() for txn in self.txns]
+        for reader, keys_of_reader in enumerate(written_keys):
+            for writer in self.successors(reader, EdgeKind.RW):
+                if not keys_of_reader.isdisjoint(written_keys[writer]):
+                    self.link(reader, writer, EdgeKind.CONFLICT)
 
 
 class View:
@@ -223,7 +229,10 @@ class View:
             if is_end:
                 # A barrier with successors leads to transactions that began before this end, so we need a new one.
                 if barrier is None or adjacency[barrier]:
-                    barrier = _append_barrier(adjacency, barrier)
+                    if barrier is not None:
+                        adjacency[barrier].append(len(adjacency))
+                    barrier = len(adjacency)
+                    adjacency.append([])
                 self._link_from_txn(adjacency, position, barrier)
             elif barrier is not None:
                 adjacency[barrier].append(self._vertices_per_txn * position)
@@ -242,12 +251,3 @@ class View:
             if txns[number].end_row < END_OF_TIME:
                 moments.append((txns[number].end_row, True, position))
         return sorted(moments)
-
-
-def _append_barrier(adjacency: Adjacency, previous: int | None) -> int:
-    """Add a barrier to the end of the chain, and return its vertex."""
-    barrier = len(adjacency)
-    adjacency.append([])
-    if previous is not None:
-        adjacency[previous].append(barrier)
-    return barrier

@@ -1,12 +1,38 @@
-"""The isolation levels, each as the set of anomalies that it forbids. `anomalies` defines their names, such as G0.
+"""The isolation levels, each as the set of anomalies that it forbids.
 
-PL-1 to PL-3 are the levels of A. Adya, "Weak Consistency" (1999). Snapshot isolation follows A. Cerone and A. Gotsman
-(2016), and its session variants K. Daudjee and K. Salem (2006). The "strong" and "strict" levels also respect an order
-in time: that of each session (the transactions of one client process), or real time.
+An *anomaly* is a pattern in a history that no serial execution produces. Most are cycles of dependencies between
+transactions. The others show in a single read, such as one of a value that no transaction wrote.
+
+The anomalies G0 to G2 and the levels PL-1 to PL-3 are from A. Adya, "Weak Consistency" (1999). Snapshot isolation
+follows A. Cerone and A. Gotsman (2016), and its session variants K. Daudjee and K. Salem (2006). The "strong" and
+"strict" levels also respect an order in time: that of each session (the transactions of one client), or real time.
+
+Transactions here read single keys, and never search by a condition. So Adya's G2, which includes such searches, is the
+same as G2-item. By his definition G2-item also includes G-single and G-nonadjacent. We report the most specific name,
+so a level that forbids G2-item lists all three.
 """
 
 from dataclasses import dataclass
 from enum import IntEnum
+
+MEANINGS = {
+    "G0": "write cycle: transactions overwrote each other in both directions",
+    "G1a": "aborted read: a transaction read a value of a failed transaction",
+    "G1b": "intermediate read: a transaction read a value that its writer then overwrote",
+    "G1c": "circular information flow: each transaction read or overwrote a value of the next one",
+    "lost-update": "several transactions read the same version, and each replaced it",
+    "G-single": "read skew: a transaction saw one write of another transaction and missed another write",
+    "G-nonadjacent": "a cycle of transactions that missed writes, which no snapshots explain",
+    "G2-item": "write skew: each transaction missed a write of the next one",
+    "G-SI": "overlapping transactions wrote the same key, and each missed a write of another one",
+    "dirty-update": "a committed write is based on a value of a failed transaction",
+    "incompatible-order": "two reads of a list show its elements in different orders",
+    "internal": "a transaction missed its own earlier read or write",
+    "future-read": "a transaction read a value that it wrote only later",
+    "garbage-read": "a transaction read a value that no transaction wrote",
+    "duplicate-elements": "a read returned an element twice that was appended once",
+}
+"""The kinds of anomalies, most severe first."""
 
 READ_UNCOMMITTED = frozenset({"G0", "garbage-read", "duplicate-elements"})
 READ_COMMITTED = READ_UNCOMMITTED | {"G1a", "G1b", "G1c", "incompatible-order", "future-read", "dirty-update"}
@@ -24,6 +50,10 @@ class Order(IntEnum):
     REALTIME = 2
 
 
+SUFFIXES = {Order.NONE: "", Order.PROCESS: "-process", Order.REALTIME: "-realtime"}
+"""Ends the name of a cycle that exists only with the edges of this order, as in "G-single-realtime"."""
+
+
 @dataclass(frozen=True)
 class Level:
     """What a level promises, the anomalies that it forbids, and the order in time that it respects."""
@@ -31,6 +61,11 @@ class Level:
     meaning: str
     forbids: frozenset[str]
     order: Order = Order.NONE
+
+    @property
+    def orders(self) -> list[Order]:
+        """Its own order and all weaker ones, weakest first."""
+        return [order for order in Order if order <= self.order]
 
 
 LEVELS = {

@@ -3,18 +3,17 @@
 A read identifies its writer, but not the earlier versions. So the version order is only partly known (K. Kingsbury and
 P. Alvaro, "Elle", VLDB 2020, section 5):
 
-- The initial version, represented by None, precedes all others.
+- The initial version precedes all others.
 - A version that a transaction read precedes the one that it then wrote.
 - If the level respects session order or real time, the versions of each key follow that order.
 
-If T1 writes 1, T2 reads 1 and writes 2, and T3 reads 1, the order is None, 1, 2. So T2 overwrote the write of T1 (ww)
+If T1 writes 1, T2 reads 1 and writes 2, and T3 reads 1, the order is null, 1, 2. So T2 overwrote the write of T1 (ww)
 and the version that T3 read (rw). If T2 had written without reading, neither edge would follow from the values.
 
 For small histories, `saturation` derives more edges from combinations of reads. The module also reports the anomalies
 that need no cycle, such as a read of a value that nobody wrote.
 
-An indeterminate transaction counts as committed if a read shows a value of it. Explanations are format strings: the
-report later replaces {T7}, {a} and {b} with short names for the transactions.
+An indeterminate transaction counts as committed if a read shows a value of it.
 """
 
 from __future__ import annotations
@@ -26,16 +25,14 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import value_text
-from chaosctl.analysis.checks.isolation.anomalies import Anomaly
-from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind, Graph
-from chaosctl.analysis.checks.isolation.inference import Updaters, lost_updates, quote
+from chaosctl.analysis.checks.isolation.digraph import break_cycles
+from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, RW_BY_ORDER, WW_BY_ORDER, Edge, EdgeKind
+from chaosctl.analysis.checks.isolation.inference import Inference, Updaters, read_phrase
 from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.saturation import (
     MAX_SATURATED_TXNS,
-    WW_RW_KINDS,
     KeyAccesses,
     Reason,
-    Rule,
     Version,
     Writers,
     saturate,
@@ -52,27 +49,22 @@ ORDER_CLAUSES = {
 """Ends the explanation of an edge, by the order from which it was inferred."""
 
 
+INITIAL = None
+"""The version of a key before its first write, whatever value the key then has."""
+
 UNWRITTEN_NULL = StrictValue(None)
-"""A null that was read from a key whose initial value is not null.
-
-None cannot stand for it, because None means the initial version. No write has this value, so the read is reported.
-"""
-
+"""A null that was read from a key whose initial value is not null. No write has this value, so the read is reported."""
 
 ABSENT = object()
 """Marks that a transaction did not read, or did not write, a key."""
 
 
-class RwRegister:
+class RwRegister(Inference):
     """The `Inference` for registers. Raises InvalidHistory if a written value is not unique."""
 
     def __init__(self, txns: list[Txn], initial_value_of: Callable[[Key], object], level: Level) -> None:
-        self.txns = txns
+        super().__init__(txns)
         self._initial_value_of = initial_value_of
-        self.graph = Graph(txns)
-        self.anomalies: list[Anomaly] = []
-        self.has_dropped_edges = False
-        self.read_count = 0
         self._registers: dict[Key, _Register] = defaultdict(_Register)
         self._updaters: Updaters = defaultdict(list)
         self._reasons_of_derived_edges: dict[Edge, Reason] = {}
@@ -87,7 +79,7 @@ class RwRegister:
             self._check_reads(key, register)
             self._order_versions(register, level)
             self._link_key(register)
-        self.anomalies += lost_updates(self._updaters)
+        self.report_lost_updates(self._updaters)
 
         # Saturation assumes that each transaction reads one snapshot. Only levels that forbid this cycle promise that.
         needs_saturation = "G-nonadjacent" in level.forbids
@@ -95,23 +87,18 @@ class RwRegister:
         if needs_saturation and not self.is_too_large_to_saturate:
             self._saturate(level)
 
-    def explain_dependency(self, edge: Edge) -> str:
-        """Return the first reason for an edge, with {a} and {b} for its transactions."""
+    def explain_dependency(self, edge: Edge, a: str, b: str) -> Iterator[str]:
         if reason := self._reasons_of_derived_edges.get(edge):
-            return self._explain_derived(reason)
+            yield reason.text(a, b, self.txns)
         for key, register in self._registers.items():
             if edge.kind is EdgeKind.WR:
-                explanations = self._explain_read(edge, key, register)
+                for version in register.written_by(edge.before):
+                    if edge.after in register.readers.get(version, ()):
+                        yield f"{b} {read_phrase(key, version)}, which {a} wrote"
             else:
-                explanations = self._explain_overwrite(edge, key, register)
-            if explanation := next(explanations, None):
-                return explanation
-        raise AssertionError("every edge comes from some key")
+                yield from self._explain_overwrite(edge, a, b, key)
 
     # Indexing, and anomalies that need no graph.
-
-    def _report(self, name: str, explanation: str, *txns: TxnNumber) -> None:
-        self.anomalies.append(Anomaly(name, txns, (explanation,)))
 
     def _index_txn(self, txn: Txn) -> None:
         """Index a transaction's reads and writes by key, and check them against each other."""
@@ -139,8 +126,8 @@ class RwRegister:
 
     def _record_write(self, number: TxnNumber, key: Key, version: Version) -> None:
         writers = self._registers[key].writers
-        if version is None or version in writers:
-            value = "null, the initial value of a register," if version is None else value_text(version)
+        if version is INITIAL or version in writers:
+            value = "null, the initial value of a register," if version is INITIAL else value_text(version)
             why = f"{value} was written to key {value_text(key)} more than once, but each value must be unique"
             raise InvalidHistory(why)
         writers[version] = number
@@ -153,8 +140,7 @@ class RwRegister:
         if version == expected:
             return
         if expected is not ABSENT:
-            line = f"{{T{number}}} read key {quote(key)} as {quote(version)}, after {quote(expected)}"
-            self._report("internal", line, number)
+            self.report("internal", f"T1 {read_phrase(key, version)}, after {value_text(expected)}", number)
         self._registers[key].readers[version].append(number)
         self.read_count += 1
 
@@ -164,17 +150,17 @@ class RwRegister:
         register.accesses.append(access)
         if access.read is not ABSENT and access.written is not ABSENT:
             self._updaters[key, access.read].append(access.txn)
-            if access.read is not None:
+            if access.read is not INITIAL:
                 register.predecessors[access.written][access.read] = Order.NONE
 
     def _observed_version(self, key: Key, raw: object) -> Version:
-        """Return the version that a read observed: None for the key's initial value."""
+        """Return the version that a read observed."""
         version: Version = hashable(raw)
         initial = self._initial_value_of(key)
         if initial is None:
             return version
         if version == hashable(initial):
-            return None
+            return INITIAL
         return UNWRITTEN_NULL if version is None else version
 
     def _is_committed(self, number: TxnNumber) -> bool:
@@ -185,27 +171,25 @@ class RwRegister:
     def _check_reads(self, key: Key, register: _Register) -> None:
         """Check for reads of unknown, future, aborted (G1a) and intermediate (G1b) values."""
         for version, readers in register.readers.items():
-            if version is None:
+            if version is INITIAL:
                 continue
             writer = register.writers.get(version)
             other_readers = [reader for reader in readers if reader != writer]
             shown_reader = other_readers[0] if other_readers else readers[0]
-            reading = f"{{T{shown_reader}}} read key {quote(key)} as {quote(version)}"
+            reading = f"T1 {read_phrase(key, version)}"
             if writer is None:
-                self._report("garbage-read", f"{reading}, but no transaction wrote that.", shown_reader)
+                self.report("garbage-read", f"{reading}, but no transaction wrote that.", shown_reader)
                 continue
 
             if writer in readers and self._reads_before_writing(writer, key, version):
-                line = f"{{T{writer}}} read key {quote(key)} as {quote(version)} before it wrote {quote(version)}"
-                self._report("future-read", line, writer)
+                line = f"T1 {read_phrase(key, version)} before it wrote {value_text(version)}"
+                self.report("future-read", line, writer)
             if not other_readers:
                 continue
             if self.txns[writer].outcome == "fail":
-                line = f"{reading}, which the failed {{T{writer}}} had written"
-                self._report("G1a", line, shown_reader, writer)
+                self.report("G1a", f"{reading}, which the failed T2 had written", shown_reader, writer)
             elif version in register.intermediate:
-                line = f"{reading}, which {{T{writer}}} wrote and then overwrote"
-                self._report("G1b", line, shown_reader, writer)
+                self.report("G1b", f"{reading}, which T2 wrote and then overwrote", shown_reader, writer)
 
     def _reads_before_writing(self, number: TxnNumber, key: Key, version: Version) -> bool:
         """Return whether a transaction read a version before it wrote that version itself."""
@@ -225,7 +209,9 @@ class RwRegister:
             register.order_by_session(spans)
             if level.order is Order.REALTIME:
                 register.order_by_time(spans)
-        register.break_cycles()
+        # In a faulty history, one session may see 1 and then 2, and another 2 and then 1. We keep one of the two
+        # orders. The session that contradicts it then lies on a cycle of transactions, which the check reports.
+        break_cycles(register.predecessors)
 
     def _version_spans(self, register: _Register, *, writes_only: bool) -> Iterator[_VersionSpan]:
         """Yield the first and the last version of this register that each committed transaction accessed."""
@@ -254,7 +240,7 @@ class RwRegister:
             if overwriter is None:
                 continue
             for earlier, order in predecessors.items():
-                ww, rw = WW_RW_KINDS[order]
+                ww, rw = WW_BY_ORDER[order], RW_BY_ORDER[order]
                 if earlier in committed_writers:
                     link(committed_writers[earlier], overwriter, ww)
                 for reader in register.readers.get(earlier, ()):
@@ -266,7 +252,7 @@ class RwRegister:
         These readers missed every write. But a writer that read a committed version first needs no edge of its own:
         the readers reach it through the writer of that version.
         """
-        readers = register.readers.get(None, [])
+        readers = register.readers.get(INITIAL, [])
         candidates = [version for version in committed if committed.keys().isdisjoint(register.read_before(version))]
         if len(candidates) * len(readers) > MAX_EDGES_PER_KEY:
             self.has_dropped_edges = True
@@ -287,9 +273,8 @@ class RwRegister:
             for key, register in self._registers.items()
         ]
         is_serial = "G2-item" in level.forbids  # Write skew is what snapshot isolation allows and serializability not.
-        for order in Order:
-            if order <= level.order:
-                self._reasons_of_derived_edges |= saturate(self.graph, keys, order, is_serial=is_serial)
+        for order in level.orders:
+            self._reasons_of_derived_edges |= saturate(self.graph, keys, order, is_serial=is_serial)
 
     def _final_writers(self, register: _Register) -> Writers:
         """Return the writers of the versions that are committed and not intermediate."""
@@ -299,38 +284,19 @@ class RwRegister:
             if version not in register.intermediate and self._is_committed(number)
         }
 
-    # Explanations. Edges store no reason, so it is looked up for the few that a report shows.
-
-    def _explain_read(self, edge: Edge, key: Key, register: _Register) -> Iterator[str]:
-        for version in register.written_by(edge.before):
-            if edge.after in register.readers.get(version, ()):
-                yield f"{{b}} read key {quote(key)} as {quote(version)}, which {{a}} wrote"
-
-    def _explain_overwrite(self, edge: Edge, key: Key, register: _Register) -> Iterator[str]:
+    def _explain_overwrite(self, edge: Edge, a: str, b: str, key: Key) -> Iterator[str]:
+        """Yield the reasons for a ww or rw edge that lie in one key."""
+        register = self._registers[key]
         for version in register.written_by(edge.after):
-            write = f"{{b}} wrote {quote(version)}"
-            if edge.kind is EdgeKind.RW and edge.before in register.readers.get(None, ()):
-                yield f"{{a}} read key {quote(key)} as {quote(self._initial_value_of(key))}, and {write}"
+            write = f"{b} wrote {value_text(version)}"
+            if edge.kind is EdgeKind.RW and edge.before in register.readers.get(INITIAL, ()):
+                yield f"{a} {read_phrase(key, self._initial_value_of(key))}, and {write}"
             for earlier, order in register.predecessors.get(version, {}).items():
-                ww, rw = WW_RW_KINDS[order]
+                ww, rw = WW_BY_ORDER[order], RW_BY_ORDER[order]
                 if edge.kind is rw and edge.before in register.readers.get(earlier, ()):
-                    yield f"{{a}} read key {quote(key)} as {quote(earlier)}, and {write}{ORDER_CLAUSES[order]}"
+                    yield f"{a} {read_phrase(key, earlier)}, and {write}{ORDER_CLAUSES[order]}"
                 if edge.kind is ww and register.writers.get(earlier) == edge.before:
-                    yield f"{{a}} wrote {quote(earlier)} to key {quote(key)}, and {write}{ORDER_CLAUSES[order]}"
-
-    def _explain_derived(self, reason: Reason) -> str:
-        key = quote(reason.key)
-        earlier = quote(reason.earlier)
-        later = quote(reason.later)
-        match reason.rule:
-            case Rule.COMMIT_ORDER:
-                return f"{{a}} wrote {earlier} to key {key}, and committed before {{b}}, which wrote {later}"
-            case Rule.MISSED_BY_READER:
-                return f"{{a}} read key {key} as {earlier}, and {{b}} later wrote {later}"
-            case Rule.SEEN_BY_READER:
-                assert reason.reader is not None, "this rule names its reader"
-                reading = f"operation {self.txns[reason.reader].begin_row}"
-                return f"{{a}} wrote {earlier} to key {key} before {reading} read {later}, which {{b}} wrote"
+                    yield f"{a} wrote {value_text(earlier)} to key {value_text(key)}, and {write}{ORDER_CLAUSES[order]}"
 
 
 class _Access(NamedTuple):
@@ -353,9 +319,7 @@ class _VersionSpan(NamedTuple):
 class _Register:
     """The versions of one key, with the numbers of their writers and readers.
 
-    A register is a key that holds one value. Each value is written only once, so we call it a *version*. None stands
-    for the initial version. `RwRegister` fills a `_Register` for each key, and turns its version order into edges
-    between transactions.
+    Each value is written only once, so we call it a *version*.
 
     A read of a register does not show the earlier versions, so the order is only partial. There are three ways to learn
     that 1 precedes 2. Each entry records the order in time that it relies on, because not every isolation level
@@ -392,7 +356,7 @@ class _Register:
         """Order the versions that one process accessed in consecutive transactions."""
         last_by_process: dict[int, Version] = {}
         for txn, first, last in spans:
-            self._add_order(last_by_process.get(txn.process), first, Order.PROCESS)
+            self._add_order(last_by_process.get(txn.process, INITIAL), first, Order.PROCESS)
             # A transaction without an answer may commit at any later time, even after the next one of its process.
             if txn.end_row < END_OF_TIME:
                 last_by_process[txn.process] = last
@@ -416,37 +380,7 @@ class _Register:
                 for earlier in latest:
                     self._add_order(earlier, span.first, Order.REALTIME)
 
-    def break_cycles(self) -> None:
-        """Remove entries until no version precedes itself.
-
-        In a faulty history, one session may see 1 and then 2, and another 2 and then 1. We keep one of the two entries.
-        The session that contradicts it then lies on a cycle of transactions, which the check reports.
-        """
-        finished: set[Version] = set()
-        for root in list(self.predecessors):
-            if root not in finished:
-                self._break_cycles_from(root, finished)
-
-    def _break_cycles_from(self, root: Version, finished: set[Version]) -> None:
-        """Search depth first, and delete each edge that leads back into the current path."""
-        predecessors = self.predecessors
-        path = [(root, iter(list(predecessors[root])))]
-        on_path = {root}
-        while path:
-            version, untried = path[-1]
-            for predecessor in untried:
-                if predecessor in on_path:
-                    del predecessors[version][predecessor]
-                elif predecessor not in finished and predecessor in predecessors:
-                    path.append((predecessor, iter(list(predecessors[predecessor]))))
-                    on_path.add(predecessor)
-                    break
-            else:  # All predecessors are done: backtrack.
-                path.pop()
-                on_path.discard(version)
-                finished.add(version)
-
     def _add_order(self, earlier: Version, later: Version, order: Order) -> None:
         """Record that one version precedes another. The initial version is always first and needs no record."""
-        if earlier is not None and later is not None and earlier != later:
+        if earlier is not INITIAL and later is not INITIAL and earlier != later:
             self.predecessors[later].setdefault(earlier, order)

@@ -22,20 +22,14 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.digraph import reachability
-from chaosctl.analysis.checks.isolation.graph import RW_KINDS, WW_KINDS, Edge, EdgeKind, Graph, View
+from chaosctl.analysis.checks.isolation.graph import RW_BY_ORDER, WW_BY_ORDER, Edge, EdgeKind, Graph, View, kinds_up_to
 from chaosctl.analysis.checks.isolation.levels import Order
-from chaosctl.analysis.checks.isolation.txns import Key, TxnNumber
+from chaosctl.analysis.checks.isolation.txns import Key, Txn, TxnNumber
 
 MAX_SATURATED_TXNS = 5_000
 """The transitive closure needs n² bits. For 5,000 transactions it takes 6 MB and a few seconds."""
-
-WW_RW_KINDS = {
-    Order.NONE: (EdgeKind.WW, EdgeKind.RW),
-    Order.PROCESS: (EdgeKind.WW_PROCESS, EdgeKind.RW_PROCESS),
-    Order.REALTIME: (EdgeKind.WW_REALTIME, EdgeKind.RW_REALTIME),
-}
-"""The kinds for a new ww and rw edge, by the order in time (none, session or real time) that the edge relies on."""
 
 Version = Hashable
 """A value of a register. Each is written only once, so it identifies its write."""
@@ -74,6 +68,19 @@ class Reason(NamedTuple):
     reader: TxnNumber | None = None
     """The third transaction of SEEN_BY_READER."""
 
+    def text(self, a: str, b: str, txns: list[Txn]) -> str:
+        """Explain the edge from a to b."""
+        key, earlier, later = map(value_text, (self.key, self.earlier, self.later))
+        match self.rule:
+            case Rule.COMMIT_ORDER:
+                return f"{a} wrote {earlier} to key {key}, and committed before {b}, which wrote {later}"
+            case Rule.MISSED_BY_READER:
+                return f"{a} read key {key} as {earlier}, and {b} later wrote {later}"
+            case Rule.SEEN_BY_READER:
+                assert self.reader is not None, "this rule names its reader"
+                reading = f"operation {txns[self.reader].begin_row}"
+                return f"{a} wrote {earlier} to key {key} before {reading} read {later}, which {b} wrote"
+
 
 def saturate(graph: Graph, keys: list[KeyAccesses], order: Order, *, is_serial: bool) -> dict[Edge, Reason]:
     """Add the implied edges to the graph, and return the reason for each.
@@ -81,11 +88,11 @@ def saturate(graph: Graph, keys: list[KeyAccesses], order: Order, *, is_serial: 
     It stops early once the graph has a cycle, because that already proves a violation.
     `is_serial` selects the rules of serializability instead of snapshot isolation.
     """
-    kinds = (*WW_KINDS[order], EdgeKind.WR, *RW_KINDS[order])
+    kinds = (*kinds_up_to(order, WW_BY_ORDER), EdgeKind.WR, *kinds_up_to(order, RW_BY_ORDER))
     derived: dict[Edge, Reason] = {}
     while True:
         view = View(graph, range(len(graph.txns)), kinds, order, nonadjacent_rw=not is_serial)
-        closure = _transitive_closure(view, len(graph.txns), is_serial=is_serial)
+        closure = _transitive_closure(view)
         if closure is None:
             return derived
 
@@ -112,9 +119,10 @@ class _Closure:
     visible_to: list[int]
 
 
-def _transitive_closure(view: View, txn_count: int, *, is_serial: bool) -> _Closure | None:
-    """Return the transitive closure of a view with `txn_count` transactions, or None if it has a cycle."""
-    if is_serial:
+def _transitive_closure(view: View) -> _Closure | None:
+    """Return the transitive closure of a view of all transactions, or None if it has a cycle."""
+    txn_count = len(view.txn_numbers)
+    if not view.nonadjacent_rw:  # Serializability: a transaction sees all that commit before it.
         serial = reachability(view.adjacency(), txn_count)
         return None if serial is None else _Closure(serial, serial)
 
@@ -144,7 +152,7 @@ def _even_bits(bits: int) -> int:
 def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> Iterator[tuple[Edge, Reason]]:
     """Yield the edges that the reads of one key imply and the closure still lacks."""
     key, writers, readers = accesses
-    ww, rw = WW_RW_KINDS[order]
+    ww, rw = WW_BY_ORDER[order], RW_BY_ORDER[order]
     commits_before = closure.commits_before
     visible_to = closure.visible_to
     for version, writer in writers.items():

@@ -61,6 +61,13 @@ class Txn:
     def written_keys(self) -> set[Key]:
         return {key for f, key, _value in self.micro_ops if f != "r"}
 
+    def updated_keys(self) -> set[Key]:
+        """Return the keys that it first read and then wrote."""
+        is_read_first: dict[Key, bool] = {}
+        for f, key, _value in self.micro_ops:
+            is_read_first.setdefault(key, f == "r")
+        return {key for key in self.written_keys() if is_read_first[key]}
+
 
 def txns_of(recording: Recording) -> list[Txn]:
     """Return the transactions in order of invocation. Raises InvalidHistory for a malformed one."""
