@@ -89,6 +89,7 @@ def test_fencing_tokens_grow_with_each_owner(text, verdict):
         ("a:0-5 a!20", "fail"),
         ("a:0-5", "pass"),  # Still held.
         ("a:0-5 a!20?", "pass"),  # The release is indeterminate.
+        ("a:0-5 a!10? a!20-", "fail"),  # The second release shows that the first took effect.
         ("a:0-5 a!20 b:21-25 b!35", "pass"),  # b released it in the meantime.
         ("a:0-5 a!20 b:38-45", "pass"),  # Both requested it at the same time.
     ],
@@ -102,3 +103,19 @@ def test_a_request_without_an_answer_may_hold_the_lock_for_ever():
     run = parse_lock_history("a:0-5 a!20").call("acquire", 21, None, value={"owner": "b"})
     run.call("acquire", 30, 40, REFUSED, value={"owner": "z"}, refused=True)
     assert run.check("free-lock-granted").result == "pass"
+
+
+@pytest.mark.parametrize(
+    ("refusals_ms", "verdict"),
+    [
+        ((30, 40), "pass"),  # The acquire of b arrived after its first release.
+        ((70, 80), "pass"),  # It arrived even later.
+        ((30, 70), "fail"),  # It cannot have taken the lock both before and after c.
+    ],
+)
+def test_a_request_without_an_answer_takes_the_lock_only_once(refusals_ms, verdict):
+    run = parse_lock_history("a:0-5 a!10 b!20- b!48 c:50-55 c!60")
+    run.call("acquire", 12, 18, "info:net-timeout", value={"owner": "b"})
+    for begin_ms in refusals_ms:
+        run.call("acquire", begin_ms, begin_ms + 5, REFUSED, value={"owner": f"z{begin_ms}"}, refused=True)
+    assert run.check("free-lock-granted").result == verdict

@@ -15,11 +15,10 @@ lease:
 
 from collections import deque
 from itertools import zip_longest
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import operation_evidence
 from chaosctl.analysis.checks.needs import Succeeded
-from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.advice import too_few_operations
@@ -33,7 +32,7 @@ class MutualExclusion:
     An owner holds it from the answer to `acquire` until it sends `release`, or until the `lease` of the workload ends.
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("acquire"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -63,23 +62,32 @@ class FreeLockGranted:
 
         An earlier acquire explains a refusal for as long as it may block the lock. So does the next acquire, if it was
         sent before the refusal arrived: it may have reached the service first.
+
+        An acquire without an answer may take the lock at any later time, even after its own release. But it does so
+        only once, and the next grant shows that this is over. So it excuses the refusals between two grants.
         """
-        released_ns = {_owner(call): call.last.time for call in successful_calls(recording, "release")}
+        released_ns = {_owner(call): call.last.time for call in calls_of(recording, "release") if call.is_answered}
         acquires = calls_of(recording, "acquire")
         holder: Call | None = None  # The last acquire that got the lock, or may have.
+        last_grant: Call | None = None
         busy_until_ns = -1  # Before the first request.
-        refusal_count = 0
+        unanswered_count = 0
+        suspicious_periods: set[int | None] = set()  # Those with an unexplained refusal, by the row of their grant.
         for call, next_call in zip_longest(acquires, acquires[1:]):
-            if call.outcome != "fail":
+            overlaps_next = next_call is not None and next_call.invoked.time <= call.last.time
+            if call.outcome == "ok":
+                holder = last_grant = call
+            elif call.outcome == "info":
                 holder = call
-            elif call.last.refused:  # The service said no, as opposed to being unavailable.
-                refusal_count += 1
-                overlaps_next = next_call is not None and next_call.invoked.time <= call.last.time
-                if holder and busy_until_ns < call.invoked.time and not overlaps_next:
+                unanswered_count += 1
+            elif call.last.refused and holder and busy_until_ns < call.invoked.time and not overlaps_next:
+                suspicious_periods.add(last_grant.last.index if last_grant else None)
+                if len(suspicious_periods) > unanswered_count:
                     node = call.last.node
                     why = f"{node} refused {_owner(call)}, but no client held the lock after {_owner(holder)}."
                     return violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
             busy_until_ns = max(busy_until_ns, _may_block_until_ns(call, released_ns))
+        refusal_count = sum(call.last.refused for call in acquires)
         return passed("No request was refused while the lock was certainly free.", refused=refusal_count)
 
 
@@ -172,16 +180,10 @@ def _find_forgotten_holder(grants: list[Call], releases: dict[str, Call], lease_
 def _may_block_until_ns(acquire: Call, released_ns: dict[str, int]) -> int:
     """Return until when an acquire may be the reason for refusing another one.
 
-    A granted acquire blocks until its release is acknowledged. A refused one blocks until its answer, because two
-    simultaneous requests may both be refused. One without an answer may take the lock at any later time.
+    A granted acquire blocks until its release is answered: a refused release also says that its owner is gone. Any
+    other acquire blocks while it is open, because two simultaneous requests may both be refused.
     """
-    match acquire.outcome:
-        case "ok":
-            return released_ns.get(_owner(acquire), END_OF_TIME)
-        case "fail":
-            return acquire.last.time
-        case _:
-            return END_OF_TIME
+    return released_ns.get(_owner(acquire), END_OF_TIME) if acquire.outcome == "ok" else acquire.ended_ns
 
 
 # Fencing tokens.
