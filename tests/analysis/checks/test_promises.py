@@ -57,6 +57,15 @@ def test_the_check_and_the_metric_agree_on_a_lost_write(shares_database, lost):
     assert judge_check("eventual-reads", recording).result == ("fail" if lost else "pass")
 
 
+@pytest.mark.parametrize(
+    ("text", "verdict"),
+    [("w1 w2 r1 R", "pass"), ("w1 w2 R1 R2@n2", "pass"), ("w1 r7 R", "fail")],
+)
+def test_an_eventual_cache_may_both_lag_and_forget(text, verdict):
+    recording = parse_store_history(text, promises=("eventual", "cache"))
+    assert judge_check("eventual-reads", recording).result == verdict
+
+
 def test_a_cache_that_forgets_has_lost_no_write():
     assert not lost_writes(parse_store_history("w1 r1 R", workload="key-value", promises=("cache",))).writes
 
