@@ -26,7 +26,7 @@ from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Reg
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
 
@@ -81,7 +81,7 @@ class SessionGuarantee:
     def judge(self, recording: Recording) -> CheckResult:
         if self._model is not None and not isinstance(self._model, Register | KeyValue):
             return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
-        history = _session_history(recording, self._model or Register())
+        history = _SessionHistory(recording, self._model or Register())
 
         read_count = 0
         for violation in self.judge_reads(history.sessions):
@@ -273,20 +273,8 @@ def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> CheckRes
 # From a history to its sessions.
 
 
-_Versions = dict[tuple[Hashable, Hashable], Version | None]
-"""The version of each written (key, value), or None if it was written more than once."""
-
-
-class _SessionHistory(NamedTuple):
-    """The session of each process."""
-
-    sessions: list[Session]
-    ambiguous_count: int
-    """How many successful calls are left out, because their value has no unique write."""
-
-
-def _session_history(recording: Recording, model: Model) -> _SessionHistory:
-    """Group the successful reads and writes by process. `model` gives the initial value if the run declares none.
+class _SessionHistory:
+    """The successful reads and writes, by process. `model` gives the initial value if the run declares none.
 
     A read shows only a value, so the value must identify its write:
 
@@ -295,66 +283,49 @@ def _session_history(recording: Recording, model: Model) -> _SessionHistory:
         A writes x = 2, and so does C
         B reads x = 2     ambiguous: this read and both writes are left out
     """
-    calls = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
-    keyed = has_keys(calls, model)
-    versions = _written_versions(calls, keyed=keyed)
-    sessions: dict[int, Session] = {}
-    ambiguous_count = 0
-    for call in calls:
-        if call.outcome != "ok":
-            continue
-        if call.invoked.f in WRITES:
-            access = _write_access(call, versions, keyed=keyed)
+
+    def __init__(self, recording: Recording, model: Model) -> None:
+        calls = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
+        self._info = recording.info
+        self._model = model
+        self._keyed = has_keys(calls, model)
+        self._versions: dict[tuple[Hashable, Hashable], Version | None] = {}
+        """The version of each written (key, value), or None if it was written more than once."""
+        for number, call in enumerate(calls):
+            if call.invoked.f in WRITES and call.outcome != "fail":  # A read may show even a write that timed out.
+                written = self._written_pair(call)
+                self._versions[written] = None if written in self._versions else Version(call.invoked.process, number)
+
+        accesses = [self._access_of(call) for call in calls if call.outcome == "ok"]
+        by_process: dict[int, Session] = {}
+        for access in filter(None, accesses):
+            by_process.setdefault(access.call.invoked.process, []).append(access)
+        self.sessions = list(by_process.values())
+        self.ambiguous_count = accesses.count(None)
+
+    def _access_of(self, call: Call) -> Access | None:
+        """Return a successful call with the versions that it wrote or showed, or None if it is ambiguous."""
+        is_write = call.invoked.f in WRITES
+        if is_write:
+            key, value = self._written_pair(call)
+            versions = [self._versions[key, value]]
         else:
-            access = _read_access(call, versions, recording.info, model, keyed=keyed)
-        if access is None:
-            ambiguous_count += 1
-        else:
-            sessions.setdefault(call.invoked.process, []).append(access)
-    return _SessionHistory(list(sessions.values()), ambiguous_count)
+            key, value = _split_key(call.result, keyed=self._keyed)
+            versions = [self._version_read(key, sibling) for sibling in _sibling_values(value)]
+        return None if None in versions else Access(call, key, is_write, tuple(filter(None, versions)))
 
+    def _version_read(self, key: Hashable, value: Hashable) -> Version | None:
+        """Return the origin of a value, or None if it has several, or none."""
+        declared = self._info.initial_value(key)
+        initial = self._model.initial if declared is None else hashable(declared)
+        if value == initial:  # If a client wrote the initial value again, the read may show either version.
+            return None if (key, value) in self._versions else INITIAL_VERSION
+        return self._versions.get((key, value))
 
-def _write_access(write: Call, versions: _Versions, *, keyed: bool) -> Access | None:
-    """Return a write with its version, or None if another write has the same value."""
-    key, value = _written_pair(write, keyed=keyed)
-    version = versions.get((key, value))
-    return None if version is None else Access(write, key, is_write=True, versions=(version,))
-
-
-def _read_access(read: Call, versions: _Versions, info: RunInfo, model: Model, *, keyed: bool) -> Access | None:
-    """Return a read with the versions that it showed, or None if a value has several origins, or none."""
-    key, value = _split_key(read.result, keyed=keyed)
-    declared_initial = info.initial_value(key)
-    initial = model.initial if declared_initial is None else hashable(declared_initial)
-
-    shown = []
-    for sibling in _sibling_values(value):
-        version = versions.get((key, sibling))
-        if sibling == initial:
-            # If a client wrote the initial value again, the read may show either version.
-            version = None if (key, sibling) in versions else INITIAL_VERSION
-        if version is None:
-            return None
-        shown.append(version)
-    return Access(read, key, is_write=False, versions=tuple(shown))
-
-
-def _written_versions(calls: list[Call], *, keyed: bool) -> _Versions:
-    """Give each written value its version. A write that timed out gets one too, because a read may show it."""
-    versions: _Versions = {}
-    for number, call in enumerate(calls):
-        if call.invoked.f in WRITES and call.outcome != "fail":
-            written = _written_pair(call, keyed=keyed)
-            versions[written] = None if written in versions else Version(call.invoked.process, number)
-    return versions
-
-
-def _written_pair(write: Call, *, keyed: bool) -> tuple[Hashable, Hashable]:
-    """Return the key and the new value of a write or a compare-and-set."""
-    key, value = _split_key(write.invoked.value, keyed=keyed)
-    if write.invoked.f == "cas":
-        return key, value[1]  # [old, new]
-    return key, value
+    def _written_pair(self, write: Call) -> tuple[Hashable, Hashable]:
+        """Return the key and the new value of a write, or of a compare-and-set with its [old, new]."""
+        key, value = _split_key(write.invoked.value, keyed=self._keyed)
+        return key, value[1] if write.invoked.f == "cas" else value
 
 
 def _split_key(value: object, *, keyed: bool) -> tuple[Hashable, Any]:

@@ -15,14 +15,14 @@ For example, after "a" and then "b" were enqueued and acknowledged, one client d
 import re
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.consistency.objects import ObjectKey, has_keys, objects_of
-from chaosctl.analysis.checks.evidence import caller_name, operation_evidence, value_text
+from chaosctl.analysis.checks.consistency.objects import has_keys, objects_of
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, caller_name, operation_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model, Queue
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.checks.values import hashable
@@ -30,8 +30,6 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_answers, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Rank, passed, untested, violated
-
-MAX_SHOWN_CALLS = 3
 
 EMPTY_QUEUE_ERROR = re.compile(r"empty|exhausted|no.?messages?|nothing", re.IGNORECASE)
 """Errors with which a failed dequeue reports an empty queue."""
@@ -44,49 +42,50 @@ class TotalQueue:
     more. A message is lost if a later dequeue found the queue empty.
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("enqueue"), CompleteRun())
-    requires_once_in_order: ClassVar[bool] = False
 
     def __init__(self, model: Model | None = None) -> None:
         self._model = model or Queue()
 
     def judge(self, recording: Recording) -> CheckResult:
-        tally = _Tally(recording, self._model)
-        result = self._find_violation(tally) or _judge_completeness(recording, tally)
+        queues = _queue_histories(recording, self._model)
+        tally = _Tally.of(recording, queues)
+        result = self.find_violation(tally) or _judge_completeness(recording, queues, tally)
         return replace(result, counts=tally.counts())
 
-    def _find_violation(self, tally: "_Tally") -> CheckResult | None:
+    def find_violation(self, tally: "_Tally") -> CheckResult | None:
+        """Report the worst anomaly that this check forbids."""
         if tally.invented:
             return _report_invented(tally.invented[0])
         if tally.lossy_queues:
             return _report_lost(tally)
         if tally.lost_initial:
             return violated(f"{value_text(tally.lost_initial[0])} was in the queue at the start, and never came out.")
-        if self.requires_once_in_order and tally.duplicates:
-            return _report_duplicated(tally.duplicates[0])
-        if self.requires_once_in_order and tally.reorderings:
-            return _report_reordered(tally.reorderings[0])
         return None
 
 
 class FifoQueue(TotalQueue):
     """Every acknowledged message leaves the queue once, and in order."""
 
-    rank: ClassVar[Rank] = Rank.DATA
-    requires_once_in_order: ClassVar[bool] = True
+    def find_violation(self, tally: "_Tally") -> CheckResult | None:
+        if violation := super().find_violation(tally):
+            return violation
+        if tally.duplicates:
+            return _report_duplicated(tally.duplicates[0])
+        return _report_reordered(tally.reorderings[0]) if tally.reorderings else None
 
 
 class SingleDelivery:
     """No message leaves the queue twice."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("enqueue"), Succeeded("dequeue"))
 
     def judge(self, recording: Recording) -> CheckResult:
-        queues = _queue_histories(recording, Queue()).values()
+        queues = _queue_histories(recording, Queue())
         for queue in queues:
-            if duplicates := _find_duplicates(queue):
+            if duplicates := queue.duplicates():
                 return _report_duplicated(duplicates[0])
 
         received = sum(len(queue.received) for queue in queues)
@@ -95,10 +94,26 @@ class SingleDelivery:
         return passed("No message came out of the queue twice.", received=received)
 
 
+class _Delivery(NamedTuple):
+    """The two operations of one message."""
+
+    enqueue: Call
+    dequeue: Call
+
+
+class _Reordering(NamedTuple):
+    """The `overtaker` was sent after the `overtaken` message, but received before it."""
+
+    overtaken: _Delivery
+    overtaker: _Delivery
+
+
 @dataclass
 class _QueueHistory:
     """The enqueues and dequeues of one queue by message, each list in order of time."""
 
+    initial: tuple[Hashable, ...]
+    """The messages that it had at the start."""
     sent: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
     received: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
     empty_dequeues: list[Call] = field(default_factory=list)
@@ -107,6 +122,16 @@ class _QueueHistory:
     """Each unanswered dequeue may have taken a message that no client saw."""
     has_unanswered_drain: bool = False
     """An unanswered drain may have taken any number of them."""
+
+    def record_dequeue(self, call: Call, messages: list[object]) -> None:
+        """Record what a dequeue or drain received, and whether it found the queue empty."""
+        for message in messages:
+            self.received[hashable(message)].append(call)
+        if call.outcome == "info":
+            self.unanswered_dequeue_count += 1
+            self.has_unanswered_drain |= call.invoked.f == "drain"
+        elif _shows_empty_queue(call, messages):
+            self.empty_dequeues.append(call)
 
     @property
     def missing(self) -> list[Call]:
@@ -133,41 +158,90 @@ class _QueueHistory:
         """Whether it lacks more messages than its unanswered dequeues can have taken."""
         return not self.has_unanswered_drain and len(self.missing_from_empty_queue) > self.unanswered_dequeue_count
 
+    def invented(self) -> Iterator[Call]:
+        """Yield the first dequeue of each message that was neither there at the start nor enqueued before."""
+        initial = set(self.initial)
+        for message, (first_dequeue, *_) in self.received.items():
+            enqueues = (call for call in self.sent.get(message, ()) if call.outcome != "fail")
+            if message not in initial and not any(call.invoked.index < first_dequeue.last.index for call in enqueues):
+                yield first_dequeue
 
-class _Delivery(NamedTuple):
-    """The two operations of one message."""
+    def lost_initial(self) -> list[Hashable]:
+        """Return the initial messages that it never gave out, unless unanswered dequeues may have them."""
+        if not self.empty_dequeues or self.has_unanswered_drain:
+            return []
+        missing = [message for message in self.initial if message not in self.received]
+        return missing if len(missing) + len(self.missing_from_empty_queue) > self.unanswered_dequeue_count else []
 
-    enqueue: Call
-    dequeue: Call
+    def reorderings(self) -> list[_Reordering]:
+        """Return each overtaken message, with one that overtook it.
+
+        Only certain cases count: both values are unique, and neither the enqueues nor the dequeues overlap.
+        """
+        deliveries = [
+            _Delivery(enqueues[0], self.received[message][0])
+            for message, enqueues in self.sent.items()
+            if len(enqueues) == 1 and message in self.received
+        ]
+        deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
+
+        # A message is overtaken if one that was sent after its acknowledgement came out before its dequeue began.
+        # We need not try every later message: if any of them overtook it, the first to be received did.
+        # first_received[i] is that message among deliveries[i:].
+        first_received = list(deliveries)
+        for i in reversed(range(len(deliveries) - 1)):
+            candidates = first_received[i + 1], deliveries[i]
+            first_received[i] = min(candidates, key=lambda delivery: delivery.dequeue.last.index)
+
+        enqueue_rows = [delivery.enqueue.invoked.index for delivery in deliveries]
+        reorderings = []
+        for delivery in deliveries:
+            if delivery.enqueue.outcome != "ok":
+                continue  # An unanswered enqueue may take effect at any later time, so nothing can overtake it.
+            first_sent_later = bisect_left(enqueue_rows, delivery.enqueue.last.index)
+            if first_sent_later == len(deliveries):
+                continue
+            rival = first_received[first_sent_later]
+            if rival.dequeue.last.index < delivery.dequeue.invoked.index:
+                reorderings.append(_Reordering(overtaken=delivery, overtaker=rival))
+        return reorderings
+
+    def duplicates(self) -> list[list[Call]]:
+        """Return the dequeues of each message that came out more often than it was sent."""
+        repeated = []
+        for message, dequeues in self.received.items():
+            times_sent = sum(call.outcome != "fail" for call in self.sent.get(message, ()))
+            if len(dequeues) > max(1, times_sent):  # An initial message comes out once without being sent.
+                repeated.append(dequeues)
+        return repeated
 
 
-class _Reordering(NamedTuple):
-    """The `overtaker` was sent after the `overtaken` message, but received before it."""
-
-    overtaken: _Delivery
-    overtaker: _Delivery
-
-
-class _Tally:
+class _Tally(NamedTuple):
     """The anomalies and totals of all queues in a history."""
 
-    def __init__(self, recording: Recording, model: Model) -> None:
-        queues_by_key = _queue_histories(recording, model)
-        self.queues = list(queues_by_key.values())
-        self.invented: list[Call] = []
-        self.lost_initial: list[Hashable] = []
-        for key, queue in queues_by_key.items():
-            initial = hashable(recording.info.initial_value(key) or [])
-            self.invented += _find_invented(queue, initial=set(initial))
-            self.lost_initial += _find_lost_initial(queue, initial)
+    invented: list[Call]
+    lossy_queues: list[_QueueHistory]
+    lost_initial: list[Hashable]
+    duplicates: list[list[Call]]
+    reorderings: list[_Reordering]
+    acknowledged_count: int
+    received_count: int
 
-        self.duplicates = [dequeues for queue in self.queues for dequeues in _find_duplicates(queue)]
-        self.reorderings = [reordering for queue in self.queues for reordering in _find_reorderings(queue)]
-        self.lossy_queues = [queue for queue in self.queues if queue.has_lost_messages]
+    @classmethod
+    def of(cls, recording: Recording, queues: list[_QueueHistory]) -> Self:
+        return cls(
+            invented=[dequeue for queue in queues for dequeue in queue.invented()],
+            lossy_queues=[queue for queue in queues if queue.has_lost_messages],
+            lost_initial=[message for queue in queues for message in queue.lost_initial()],
+            duplicates=[dequeues for queue in queues for dequeues in queue.duplicates()],
+            reorderings=[reordering for queue in queues for reordering in queue.reorderings()],
+            acknowledged_count=len(successful_calls(recording, "enqueue")),
+            received_count=sum(len(dequeues) for queue in queues for dequeues in queue.received.values()),
+        )
 
-        self.lost_count = sum(len(queue.missing_from_empty_queue) for queue in self.lossy_queues)
-        self.acknowledged_count = len(successful_calls(recording, "enqueue"))
-        self.received_count = sum(len(dequeues) for queue in self.queues for dequeues in queue.received.values())
+    @property
+    def lost_count(self) -> int:
+        return sum(len(queue.missing_from_empty_queue) for queue in self.lossy_queues)
 
     def counts(self) -> dict[str, int]:
         return {
@@ -180,13 +254,13 @@ class _Tally:
         }
 
 
-def _judge_completeness(recording: Recording, tally: _Tally) -> CheckResult:
+def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally: _Tally) -> CheckResult:
     """Pass a history without violations only if every acknowledged message was received."""
-    missing = sum(len(queue.missing) for queue in tally.queues)
+    missing = sum(len(queue.missing) for queue in queues)
     if not tally.received_count:
         return too_few_operations(recording, "Nothing was compared: no client received a message.")
-    if any(queue.missing_from_empty_queue for queue in tally.queues):
-        unanswered = sum(queue.unanswered_dequeue_count for queue in tally.queues)
+    if any(queue.missing_from_empty_queue for queue in queues):
+        unanswered = sum(queue.unanswered_dequeue_count for queue in queues)
         why = f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
         return too_few_answers(recording, why)
     if missing:
@@ -203,45 +277,30 @@ def _judge_completeness(recording: Recording, tally: _Tally) -> CheckResult:
 # From calls to the history of each queue.
 
 
-def _queue_histories(recording: Recording, model: Model) -> dict[ObjectKey, _QueueHistory]:
+def _queue_histories(recording: Recording, model: Model) -> list[_QueueHistory]:
     calls = calls_of(recording)
     keyed = has_keys(calls, model)
-    return {key: _index_queue(queue_calls, keyed=keyed) for key, queue_calls in objects_of(calls, model).items()}
 
+    def without_queue_name(value: Any) -> Any:
+        if not keyed:
+            return value
+        return value[1] if value else None
 
-def _index_queue(calls: list[Call], *, keyed: bool) -> _QueueHistory:
-    """Index the calls of one queue. With `keyed`, values are `[queue, message]`."""
-    queue = _QueueHistory()
-    for call in calls:
-        result = _without_queue_name(call.result, keyed=keyed)
-        if call.invoked.f == "enqueue":
-            sent = _without_queue_name(call.invoked.value, keyed=keyed)
-            queue.sent[hashable(sent)].append(call)
-        elif call.invoked.f == "dequeue":
-            _record_dequeue(queue, call, [] if result is None else [result])
-        else:  # A `drain` dequeues until the queue is empty, and returns all messages that it took.
-            _record_dequeue(queue, call, result or [])
-    for dequeues in queue.received.values():
-        dequeues.sort(key=lambda call: call.last.index)
-    return queue
-
-
-def _without_queue_name(value: Any, *, keyed: bool) -> Any:
-    """Return an argument or a result without the name of its queue. None if there is no result."""
-    if not keyed:
-        return value
-    return value[1] if value else None
-
-
-def _record_dequeue(queue: _QueueHistory, call: Call, messages: list[object]) -> None:
-    """Record what a dequeue or drain received, and whether it found the queue empty."""
-    for message in messages:
-        queue.received[hashable(message)].append(call)
-    if call.outcome == "info":
-        queue.unanswered_dequeue_count += 1
-        queue.has_unanswered_drain |= call.invoked.f == "drain"
-    elif _shows_empty_queue(call, messages):
-        queue.empty_dequeues.append(call)
+    queues = []
+    for key, queue_calls in objects_of(calls, model).items():
+        queue = _QueueHistory(initial=hashable(recording.info.initial_value(key) or []))
+        for call in queue_calls:
+            result = without_queue_name(call.result)
+            if call.invoked.f == "enqueue":
+                queue.sent[hashable(without_queue_name(call.invoked.value))].append(call)
+            elif call.invoked.f == "dequeue":
+                queue.record_dequeue(call, [] if result is None else [result])
+            else:  # A `drain` dequeues until the queue is empty, and returns all messages that it took.
+                queue.record_dequeue(call, result or [])
+        for dequeues in queue.received.values():
+            dequeues.sort(key=lambda call: call.last.index)
+        queues.append(queue)
+    return queues
 
 
 def _shows_empty_queue(call: Call, messages: list[object]) -> bool:
@@ -250,69 +309,6 @@ def _shows_empty_queue(call: Call, messages: list[object]) -> bool:
         return not messages or call.invoked.f == "drain"  # A drain stops only at an empty queue.
     # Some clients report an empty queue as a failure. Any other error says nothing about the queue.
     return not call.error or EMPTY_QUEUE_ERROR.search(call.error) is not None
-
-
-# Anomalies in one queue.
-
-
-def _find_invented(queue: _QueueHistory, initial: set[Hashable]) -> Iterator[Call]:
-    """Yield the first dequeue of each message that was neither there at the start nor enqueued before."""
-    for message, (first_dequeue, *_) in queue.received.items():
-        enqueues = (call for call in queue.sent.get(message, ()) if call.outcome != "fail")
-        if message not in initial and not any(call.invoked.index < first_dequeue.last.index for call in enqueues):
-            yield first_dequeue
-
-
-def _find_lost_initial(queue: _QueueHistory, initial: Iterable[Hashable]) -> list[Hashable]:
-    """Return the initial messages that an empty queue never gave out, unless unanswered dequeues may have them."""
-    if not queue.empty_dequeues or queue.has_unanswered_drain:
-        return []
-    missing = [message for message in initial if message not in queue.received]
-    return missing if len(missing) + len(queue.missing_from_empty_queue) > queue.unanswered_dequeue_count else []
-
-
-def _find_reorderings(queue: _QueueHistory) -> list[_Reordering]:
-    """Return each overtaken message, with one that overtook it.
-
-    Only certain cases count: both values are unique, and neither the enqueues nor the dequeues overlap.
-    """
-    deliveries = [
-        _Delivery(enqueues[0], queue.received[message][0])
-        for message, enqueues in queue.sent.items()
-        if len(enqueues) == 1 and message in queue.received
-    ]
-    deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
-
-    # A message is overtaken if one that was sent after its acknowledgement was received before its dequeue began.
-    # We need not try every later message: if any of them overtook it, the first to be received did.
-    # first_received[i] is that message among deliveries[i:].
-    first_received = list(deliveries)
-    for i in reversed(range(len(deliveries) - 1)):
-        candidates = first_received[i + 1], deliveries[i]
-        first_received[i] = min(candidates, key=lambda delivery: delivery.dequeue.last.index)
-
-    enqueue_rows = [delivery.enqueue.invoked.index for delivery in deliveries]
-    reorderings = []
-    for delivery in deliveries:
-        if delivery.enqueue.outcome != "ok":
-            continue  # An unanswered enqueue may take effect at any later time, so nothing can overtake it.
-        first_sent_later = bisect_left(enqueue_rows, delivery.enqueue.last.index)
-        if first_sent_later == len(deliveries):
-            continue
-        rival = first_received[first_sent_later]
-        if rival.dequeue.last.index < delivery.dequeue.invoked.index:
-            reorderings.append(_Reordering(overtaken=delivery, overtaker=rival))
-    return reorderings
-
-
-def _find_duplicates(queue: _QueueHistory) -> list[list[Call]]:
-    """Return the dequeues of each message that came out more often than it was sent."""
-    repeated = []
-    for message, dequeues in queue.received.items():
-        times_sent = sum(call.outcome != "fail" for call in queue.sent.get(message, ()))
-        if len(dequeues) > max(1, times_sent):  # An initial message comes out once without being sent.
-            repeated.append(dequeues)
-    return repeated
 
 
 # Reports.
@@ -333,7 +329,7 @@ def _report_lost(tally: _Tally) -> CheckResult:
     queue = tally.lossy_queues[0]
     evidence = [
         operation_evidence(call.last, f"{caller_name(call)} sent {value_text(_message_of(call))}: ok")
-        for call in queue.missing_from_empty_queue[:MAX_SHOWN_CALLS]
+        for call in queue.missing_from_empty_queue[:MAX_EXAMPLES]
     ]
     last_empty = max(queue.empty_dequeues, key=lambda call: call.invoked.index)
     why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
@@ -345,7 +341,7 @@ def _report_lost(tally: _Tally) -> CheckResult:
 def _report_duplicated(calls: list[Call]) -> CheckResult:
     why = f"{value_text(_message_of(calls[0]))} came out of the queue {len(calls)} times."
     return violated(
-        why, *(operation_evidence(call.last, f"{caller_name(call)} received it") for call in calls[:MAX_SHOWN_CALLS])
+        why, *(operation_evidence(call.last, f"{caller_name(call)} received it") for call in calls[:MAX_EXAMPLES])
     )
 
 

@@ -9,8 +9,9 @@ The check is stricter than Jepsen's `set-full`. It requires each element on ever
 unknown elements. It also measures for how long reads were stale.
 """
 
-from collections.abc import Hashable, Iterable
-from typing import ClassVar, NamedTuple
+from collections import Counter
+from collections.abc import Hashable
+from dataclasses import dataclass
 
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.final_reads import (
@@ -48,7 +49,7 @@ class SetFull:
     does not fail the check. Use `linearizable` for sets that promise more.
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("add", "broadcast"), Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -68,7 +69,7 @@ class SetFull:
             return too_few_operations(recording, "No added element was acknowledged.")
         if not finals and not unread:
             return untested(WHY_NO_FINAL_READ)
-        return _FinalReadComparison(recording, adds, reads, finals).judge()
+        return _judge_final_reads(recording, _known_elements(adds, reads, unread), reads, finals)
 
 
 # Any read: no duplicate, unknown or refused element.
@@ -86,7 +87,8 @@ def _find_invalid_read(adds: list[Call], reads: list[Call], initial: list[object
     for read in sorted(reads, key=lambda read: read.last.time):
         elements = _elements_of(read.result)
         if len(elements) != len(read.result or ()):
-            return _report_invalid_read(read, f"returned {_first_duplicate_text(read.result)} twice in one read.")
+            [(repeated, _times)] = Counter(map(_element_key, read.result)).most_common(1)
+            return _report_invalid_read(read, f"returned {_element_text(repeated)} twice in one read.")
         for element in elements - examined:
             if element not in requested_ns or requested_ns[element] > read.last.time:
                 return _report_invalid_read(read, f"returned {_element_text(element)}, but no client had added it.")
@@ -101,180 +103,152 @@ def _report_invalid_read(read: Call, complaint: str) -> CheckResult:
     return violated(f"{node} {complaint}", operation_evidence(read.last, f"{node} answered"))
 
 
-def _first_duplicate_text(result: Iterable[object]) -> str:
-    seen: set[ElementKey] = set()
-    for element in result:
-        if _element_key(element) in seen:
-            return value_text(element)
-        seen.add(_element_key(element))
-    raise AssertionError("some element is there twice")
-
-
 # Final reads: no lost element.
 
 
-class _MissingElements(NamedTuple):
-    """The elements that final reads lack, each with the first read that lacks it."""
+@dataclass(slots=True)
+class _KnownElement:
+    """An element that the final reads must have."""
 
-    lost: dict[ElementKey, Call]
-    maybe_late: dict[ElementKey, Call]
-    """Their adds got no answer, and may have taken effect after that read."""
+    key: ElementKey
+    add: Call
+    since_ns: int
+    """When it was first acknowledged or read."""
 
+    @property
+    def is_acknowledged(self) -> bool:
+        return self.add.outcome == "ok"
 
-class _FinalReadComparison:
-    """Compares the final reads of a set with all elements that were acknowledged or read."""
+    @property
+    def noun(self) -> str:
+        return "message" if self.add.invoked.f == "broadcast" else "element"
 
-    def __init__(self, recording: Recording, adds: list[Call], reads: list[Call], finals: list[Call]) -> None:
-        self.recording = recording
-        self.reads = reads
-        self.finals = finals
-        self.unread_nodes = unread_nodes(recording, finals)
-        self.add_by_element = _add_by_element(adds)
-        known_since_ns = _known_since_ns(self._without_unread(adds), self._without_unread(reads))
-        self.required_since_ns = {key: time for key, time in known_since_ns.items() if key in self.add_by_element}
-        """The elements that the final reads must have, and when each became known."""
-
-    def judge(self) -> CheckResult:
-        lost, maybe_late = self._missing_elements()
-        lost_acknowledged = sum(map(self._is_acknowledged, lost))
-        counts = {"elements": len(self.required_since_ns), "lost": lost_acknowledged}
-        counts |= _staleness_counts(self.required_since_ns, self.reads)
-        if lost_acknowledged < len(lost):
-            counts["unacknowledged"] = len(lost) - lost_acknowledged
-
-        if lost:
-            return self._report_loss(list(lost), counts)
-        if self.unread_nodes:
-            return too_few_final_reads(self.recording, why_unread(self.unread_nodes), **counts)
-        if maybe_late:
-            element, read = next(iter(maybe_late.items()))
-            node = responder_name(read)
-            why = f"The final read of {node} lacks {_element_text(element)}, whose add was not acknowledged."
-            return still_settling(self.recording, f"{why} It may have been added after this read.", **counts)
-        return passed(f"Every final read has all elements: {len(self.required_since_ns)} compared with each.", **counts)
-
-    def _missing_elements(self) -> _MissingElements:
-        missing = _MissingElements(lost={}, maybe_late={})
-        for read in self.finals:
-            for element in self.required_since_ns.keys() - _elements_of(read.result):
-                # An add without an answer must show only if another read had returned it before this one began.
-                if self._is_acknowledged(element) or self.required_since_ns[element] < read.invoked.time:
-                    missing.lost.setdefault(element, read)
-                else:
-                    missing.maybe_late.setdefault(element, read)
-        return missing
-
-    def _report_loss(self, lost: list[ElementKey], counts: dict[str, int]) -> CheckResult:
-        """Report the lost elements. The example is the oldest one, if possible an acknowledged one."""
-        acknowledged = [element for element in lost if self._is_acknowledged(element)]
-        example = min(acknowledged or lost, key=lambda element: self.required_since_ns[element])
-        add = self.add_by_element[example]
-        finals_without_it = [read for read in self.finals if example not in _elements_of(read.result)]
-        why, evidence = _explain_loss(self.recording, add, self.reads, finals_without_it)
-
-        noun = _element_noun(add)
-        if len(acknowledged) == len(lost):
-            subject = f"{len(acknowledged)} of {count_text(len(self.required_since_ns), noun)}"
-        elif acknowledged:
-            subject = count_text(len(acknowledged), f"acknowledged {noun}")
-        else:
-            subject = f"{count_text(len(lost), noun)} that a read had shown"
-        verb = "are" if len(acknowledged or lost) > 1 else "is"
-        finding = violated(f"{subject} {verb} missing from final reads. {why}", *evidence, **counts)
-        return overdue_in_final_read(self.recording, finals_without_it[-1], self.required_since_ns[example], finding)
-
-    def _is_acknowledged(self, element: ElementKey) -> bool:
-        return self.add_by_element[element].outcome == "ok"
-
-    def _without_unread(self, calls: list[Call]) -> list[Call]:
-        """Leave out the nodes that answered no final read: what only they received may be missing elsewhere."""
-        return [call for call in calls if call.last.node not in self.unread_nodes]
+    def is_in(self, read: Call) -> bool:
+        return self.key in _elements_of(read.result)
 
 
-def _add_by_element(adds: list[Call]) -> dict[ElementKey, Call]:
-    """Return the last add of each element, if possible an acknowledged one."""
-    acknowledged_last = sorted(adds, key=lambda call: call.outcome == "ok")
-    return {_element_key(call.invoked.value): call for call in acknowledged_last}
+_Known = dict[ElementKey, _KnownElement]
 
 
-def _known_since_ns(adds: list[Call], reads: list[Call]) -> dict[ElementKey, int]:
-    """Return the time (ns) at which each element was first acknowledged or read."""
-    known_ns = {_element_key(call.invoked.value): call.last.time for call in adds if call.outcome == "ok"}
+def _known_elements(adds: list[Call], reads: list[Call], unread: set[str]) -> _Known:
+    """Return the added elements that a node acknowledged or returned. An `unread` node may have the only copy."""
+    since_ns = {
+        _element_key(add.invoked.value): add.last.time
+        for add in adds
+        if add.outcome == "ok" and add.last.node not in unread
+    }
     already_read: set[ElementKey] = set()
     for read in sorted(reads, key=lambda read: read.last.time):
-        new_elements = _elements_of(read.result) - already_read
-        already_read |= new_elements
-        for element in new_elements:
-            known_ns[element] = min(known_ns.get(element, read.last.time), read.last.time)
-    return known_ns
+        if read.last.node not in unread:
+            for key in _elements_of(read.result) - already_read:
+                already_read.add(key)
+                since_ns[key] = min(since_ns.get(key, read.last.time), read.last.time)
+
+    # Of several adds of one element, an acknowledged one wins.
+    add_by_key = {_element_key(add.invoked.value): add for add in sorted(adds, key=lambda add: add.outcome == "ok")}
+    return {key: _KnownElement(key, add_by_key[key], time_ns) for key, time_ns in since_ns.items() if key in add_by_key}
 
 
-# For how long reads were stale.
+def _judge_final_reads(recording: Recording, known: _Known, reads: list[Call], finals: list[Call]) -> CheckResult:
+    lost: _Known = {}
+    maybe_late: list[tuple[ElementKey, Call]] = []
+    for read in finals:
+        for key in known.keys() - _elements_of(read.result):
+            # An add without an answer must show only if another read had returned it before this one began.
+            if known[key].is_acknowledged or known[key].since_ns < read.invoked.time:
+                lost[key] = known[key]
+            else:
+                maybe_late.append((key, read))
+
+    acknowledged = [element for element in lost.values() if element.is_acknowledged]
+    counts = {"elements": len(known), "lost": len(acknowledged), **_staleness_counts(known, reads)}
+    if len(acknowledged) < len(lost):
+        counts["unacknowledged"] = len(lost) - len(acknowledged)
+
+    if lost:
+        example = min(acknowledged or lost.values(), key=lambda element: element.since_ns)
+        finals_without_it = [read for read in finals if not example.is_in(read)]
+        story, evidence = _explain_loss(recording, example, reads, finals_without_it)
+        losses = _losses_text(example.noun, known=len(known), lost=len(lost), acknowledged=len(acknowledged))
+        finding = violated(f"{losses} {story}", *evidence, **counts)
+        return overdue_in_final_read(recording, finals_without_it[-1], example.since_ns, finding)
+    if unread := unread_nodes(recording, finals):
+        return too_few_final_reads(recording, why_unread(unread), **counts)
+    if maybe_late:
+        key, read = maybe_late[0]
+        why = f"The final read of {responder_name(read)} lacks {_element_text(key)}, whose add was not acknowledged."
+        return still_settling(recording, f"{why} It may have been added after this read.", **counts)
+    return passed(f"Every final read has all elements: {len(known)} compared with each.", **counts)
 
 
-def _last_stale_reads_ns(known_since_ns: dict[ElementKey, int], reads: list[Call]) -> dict[ElementKey, int]:
-    """Return when the last read began that lacked each element, although the element was known by then."""
-    # Go through the reads in order of time. Each element moves from this stack to `expected` once it is known.
-    not_yet_known = sorted(known_since_ns, key=lambda element: known_since_ns[element], reverse=True)
-    expected: set[ElementKey] = set()
-    last_stale_read_ns: dict[ElementKey, int] = {}
-    for read in sorted(reads, key=lambda read: read.invoked.time):
-        while not_yet_known and known_since_ns[not_yet_known[-1]] < read.invoked.time:
-            expected.add(not_yet_known.pop())
-        last_stale_read_ns |= dict.fromkeys(expected - _elements_of(read.result), read.invoked.time)
-    return last_stale_read_ns
-
-
-def _staleness_counts(known_since_ns: dict[ElementKey, int], reads: list[Call]) -> dict[str, int]:
+def _staleness_counts(known: _Known, reads: list[Call]) -> dict[str, int]:
     """Count the known elements that a read lacked, and give quantiles of the time until the last such read."""
-    if not known_since_ns:
+    if not known:
         return {"stale": 0}
 
-    last_stale_read_ns = _last_stale_reads_ns(known_since_ns, reads)
-    stable_ms = []
-    for element, known_ns in known_since_ns.items():
-        stale_until_ns = last_stale_read_ns.get(element, known_ns)
-        stable_ms.append((stale_until_ns - known_ns) // NS_PER_MS)
-    stable_ms.sort()
+    # Go through the reads in order of time. Each element moves from this stack to `expected` once it is known.
+    not_yet_known = sorted(known.values(), key=lambda element: element.since_ns, reverse=True)
+    expected: set[ElementKey] = set()
+    stale_until_ns: dict[ElementKey, int] = {}
+    for read in sorted(reads, key=lambda read: read.invoked.time):
+        while not_yet_known and not_yet_known[-1].since_ns < read.invoked.time:
+            expected.add(not_yet_known.pop().key)
+        stale_until_ns |= dict.fromkeys(expected - _elements_of(read.result), read.invoked.time)
 
-    counts = {"stale": len(last_stale_read_ns)}
+    stable_ns = [0] * (len(known) - len(stale_until_ns))
+    stable_ns += sorted(until_ns - known[key].since_ns for key, until_ns in stale_until_ns.items())
+    counts = {"stale": len(stale_until_ns)}
     for name, quantile in QUANTILES:
-        position = min(int(quantile * len(stable_ms)), len(stable_ms) - 1)
-        counts[f"stable_ms_{name}"] = stable_ms[position]
+        position = min(int(quantile * len(known)), len(known) - 1)
+        counts[f"stable_ms_{name}"] = stable_ns[position] // NS_PER_MS
     return counts
 
 
-# The story of one lost element.
+# The report of a loss.
+
+
+def _losses_text(noun: str, *, known: int, lost: int, acknowledged: int) -> str:
+    """Say how many elements are lost. If some of them were `acknowledged`, count only those."""
+    if acknowledged == lost:
+        subject = f"{lost} of {count_text(known, noun)}"
+    elif acknowledged:
+        subject = count_text(acknowledged, f"acknowledged {noun}")
+    else:
+        subject = f"{count_text(lost, noun)} that a read had shown"
+    return f"{subject} {'are' if (acknowledged or lost) > 1 else 'is'} missing from final reads."
 
 
 def _explain_loss(
-    recording: Recording, add: Call, reads: list[Call], finals_without_it: list[Call]
+    recording: Recording, element: _KnownElement, reads: list[Call], finals_without_it: list[Call]
 ) -> tuple[str, list[Evidence]]:
     """Return the reason and the evidence for one lost element: where it showed, and which final read lacks it."""
-    element_name = f"{_element_noun(add)} {value_text(add.invoked.value)}"
-    reads_with_it = [read for read in reads if _element_key(add.invoked.value) in _elements_of(read.result)]
-    sighting_by_node = {read.last.node: read.last for read in reversed(reads_with_it)}  # The earliest read wins.
-    if add.outcome == "ok":
-        sighting_by_node[add.last.node] = add.last
-        first_proof, verb = add, "acknowledged"
-    else:
-        first_proof, verb = min(reads_with_it, key=lambda read: read.last.time), "returned"
-    evidence = [operation_evidence(first_proof.last, f"{responder_name(first_proof)} {verb} {element_name}")]
+    name = f"{element.noun} {value_text(element.add.invoked.value)}"
+
+    def sighting_evidence(call: Call) -> Evidence:
+        verb = "acknowledged" if call is element.add else "returned"
+        return operation_evidence(call.last, f"{responder_name(call)} {verb} {name}")
+
+    sightings = [read for read in reads if element.is_in(read)]
+    if element.is_acknowledged:
+        sightings.insert(0, element.add)
+    first = element.add if element.is_acknowledged else min(sightings, key=lambda read: read.last.time)
+    first_by_node = {call.last.node: call for call in reversed(sightings)}
 
     # A node that once had the element makes the best example.
-    final_read = next((read for read in finals_without_it if read.last.node in sighting_by_node), finals_without_it[0])
+    final_read = next((read for read in finals_without_it if read.last.node in first_by_node), finals_without_it[0])
     node = responder_name(final_read)
-    absence = operation_evidence(final_read.last, f"{node} returned its final read without {element_name}")
-    sighting = sighting_by_node.get(final_read.last.node)
-    if sighting is None:
-        return f"{node} never returned {element_name}.", [*evidence, absence]
+    absence = operation_evidence(final_read.last, f"{node} returned its final read without {name}")
+    evidence = [sighting_evidence(first)]
+    on_node = first_by_node.get(final_read.last.node)
+    if on_node is None:
+        return f"{node} never returned {name}.", [*evidence, absence]
 
-    if sighting is not first_proof.last:
-        evidence.append(operation_evidence(sighting, f"{node} returned {element_name}"))
-    evidence += [*_crash_evidence(recording, node, sighting.time), absence]
-    if add.outcome != "ok":
-        return f"Dirty read: {element_name} was read, but never acknowledged, and later undone.", evidence
-    return f"{node} lost {element_name}.", evidence
+    if on_node is not first:
+        evidence.append(sighting_evidence(on_node))
+    evidence += [*_crash_evidence(recording, node, on_node.last.time), absence]
+    if element.is_acknowledged:
+        return f"{node} lost {name}.", evidence
+    return f"Dirty read: {name} was read, but never acknowledged, and later undone.", evidence
 
 
 def _crash_evidence(recording: Recording, node: str, after_ns: int) -> list[Evidence]:
@@ -283,10 +257,6 @@ def _crash_evidence(recording: Recording, node: str, after_ns: int) -> list[Evid
         if row.phase == "applied" and row.kind == "crash" and node in row.targets and row.time > after_ns:
             return [timed_evidence(f"{node} was killed", row.time, faults=(row.occurrence,))]
     return []
-
-
-def _element_noun(add: Call) -> str:
-    return "message" if add.invoked.f == "broadcast" else "element"
 
 
 # Elements as keys.
