@@ -40,7 +40,7 @@ CHECKS: dict[str, str] = {
     # Money and goods, and the messages that move them.
     "conservation": "chaosctl.analysis.checks.transactions.conservation:Conservation",
     "local-conservation": "chaosctl.analysis.checks.transactions.local_conservation:LocalConservation",
-    "no-overdraft": "chaosctl.analysis.checks.transactions.conservation:NoOverdraft",
+    "no-overdraft": "chaosctl.analysis.checks.transactions.local_conservation:NoOverdraft",
     "ack-truth": "chaosctl.analysis.checks.transactions.ack_truth:AckTruth",
     "refusals-justified": "chaosctl.analysis.checks.transactions.refusals:RefusalsJustified",
     "eventual-atomicity": "chaosctl.analysis.checks.transactions.transfers:EventualAtomicity",

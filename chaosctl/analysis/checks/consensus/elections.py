@@ -21,7 +21,6 @@ violation, because more time could still bring a leader. `verdict.liveness` then
 
 from collections import defaultdict
 from itertools import pairwise, zip_longest
-from typing import ClassVar
 
 from chaosctl.analysis.checks.check import final_window_ns, hosts_of
 from chaosctl.analysis.checks.evidence import event_evidence
@@ -127,7 +126,7 @@ class QuorumBacked:
 class LeaderInTheEnd:
     """After the grace period, exactly one node leads."""
 
-    rank: ClassVar[Rank] = Rank.PROGRESS
+    rank = Rank.PROGRESS
     needs = (CompleteRun(),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -157,7 +156,7 @@ class LeaderInTheEnd:
 class LeaderAgreed:
     """After the grace period, all running members name the same leader, and that leader is running."""
 
-    rank: ClassVar[Rank] = Rank.PROGRESS
+    rank = Rank.PROGRESS
     needs = (Reported("leader_seen"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

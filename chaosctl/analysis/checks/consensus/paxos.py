@@ -26,7 +26,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from operator import attrgetter
-from typing import ClassVar, NamedTuple, Self
+from typing import NamedTuple, Self
 
 import msgspec
 
@@ -118,7 +118,7 @@ class Agreement:
     This includes the textbook's integrity: a learner that changes its value has learned two.
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -139,7 +139,7 @@ class Agreement:
 class Validity:
     """Only values that a client proposed are chosen."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("propose"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

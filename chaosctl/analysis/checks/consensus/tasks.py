@@ -15,7 +15,7 @@ from bisect import bisect_left
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
@@ -44,7 +44,7 @@ TaskId = str
 class NoTaskLost:
     """At the end, every answered or accepted task is done."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("task"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -68,7 +68,7 @@ class NoTaskLost:
 class OneEffectATask:
     """One run of each task counts, and all nodes and clients name the same one."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("task"),)
 
     def judge(self, recording: Recording) -> CheckResult:

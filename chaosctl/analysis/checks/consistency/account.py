@@ -16,7 +16,7 @@ One check, `acknowledged-copied`, reads the nodes' reports of what they have sav
 from collections import defaultdict, deque
 from collections.abc import Iterator
 from itertools import accumulate
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
@@ -35,7 +35,7 @@ MAX_SHOWN_LOST_ENTRIES = 5
 class AcknowledgedKept:
     """Every acknowledged deposit and withdrawal is in the final statement of every node."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("statement"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -109,7 +109,7 @@ class StatementOrder:
 class NeverOverdrawn:
     """Clients never withdraw more than the opening balance and all deposits."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("withdraw"),)
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -15,7 +15,6 @@ The argument of a write and the result of a read are [key, value].
 from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from dataclasses import replace
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
@@ -35,7 +34,7 @@ _Writes = defaultdict[Hashable, dict[bytes, list[Call]]]
 class CacheReads:
     """A read may find nothing at any time. All other answers are linearizable."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -57,7 +56,7 @@ class EventualReads:
     sentence applies.
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

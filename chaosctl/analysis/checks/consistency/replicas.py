@@ -18,7 +18,7 @@ its losses.
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
@@ -68,7 +68,7 @@ class NoLostUpdate:
     (`replaced`).
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -97,7 +97,7 @@ class NoLostUpdate:
 class NoResurrection:
     """A removed element does not come back."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("remove"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

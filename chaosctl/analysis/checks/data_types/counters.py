@@ -10,7 +10,6 @@ Unlike Maelstrom's check, it also requires each earlier read to be within what t
 
 from bisect import bisect_right
 from itertools import accumulate
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import operation_evidence, responder_name, value_text
 from chaosctl.analysis.checks.final_reads import (
@@ -36,7 +35,7 @@ class CounterSums:
     Indeterminate adds may be included or not. Failed adds must not be. A read may miss adds that run at the same time.
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("add"), Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -49,7 +48,7 @@ class CounterSums:
 class CounterCurrent:
     """A read of a growing counter includes every add that was acknowledged or read before."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("add"), Succeeded("read"))
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -7,7 +7,6 @@ compared as JSON, because Python would take `1`, `1.0` and `true` for the same.
 """
 
 from collections import defaultdict
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import caller_name, count_text, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Succeeded
@@ -23,7 +22,7 @@ MAX_SHOWN_ANSWERS = 5
 class Echo:
     """Each `echo` returns its own text."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("echo"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -39,7 +38,7 @@ class Echo:
 class UniqueIds:
     """No two requests return the same ID. `1` and `"1"` are different."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("generate"),)
 
     def judge(self, recording: Recording) -> CheckResult:

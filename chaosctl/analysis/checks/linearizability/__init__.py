@@ -14,4 +14,5 @@ Start reading at `linearizable`, the check itself. It uses the other modules in 
 2. `shortcuts` decides most histories of a register without a search.
 3. `plan` prepares any other history, and `search` looks for a valid order.
 4. If there is none, `shrink` finds a small counterexample, and `diagnosis` explains it.
+5. `trail` rebuilds the valid order up to the violation, for the diagram in reports.
 """

@@ -64,7 +64,7 @@ class SearchResult(NamedTuple):
     """None if the budget or the memory ran out."""
     configurations: int
     trail: Trail = None
-    """For a valid history, the input of `shrink.order_of`."""
+    """For a valid history, the input of `trail.order_of`."""
     valid_returns: int = 0
     """If the search found no order, how far it got: the history has a valid order up to this many returns."""
     conflict: tuple[Step, ...] = ()
@@ -92,7 +92,7 @@ def search(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:
 
 
 def search_plan(plan: SearchPlan, budget: int) -> SearchResult:
-    """Search depth first. The caller keeps the plan in order to pass it to `shrink.order_of`."""
+    """Search depth first. The caller keeps the plan in order to pass it to `trail.order_of`."""
     if not plan.points:
         plan.grow()
     if not plan.points:  # No operation returned, so there is no answer to explain.

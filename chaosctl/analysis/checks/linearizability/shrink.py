@@ -12,34 +12,24 @@ For the report, `valid_answers` also finds out what a wrong read could have retu
 
 Each question is answered by a search for a valid order. A search that runs out of budget only leaves the counterexample
 larger.
-
-Reports also draw the order that a search found. `order_of` rebuilds it from what the search recorded.
 """
 
-from collections import defaultdict
-from collections.abc import Hashable, Iterator
-from typing import NamedTuple
+from collections.abc import Hashable
 
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
 from chaosctl.analysis.checks.linearizability.plan import (
-    NO_STATE,
-    Bits,
-    Pending,
-    ReturnPoint,
     SearchPlan,
-    StateNumber,
     Step,
     observed_value,
     written_value,
 )
 from chaosctl.analysis.checks.linearizability.search import (
     SearchResult,
-    Trail,
     decide_linearizability,
     search,
     search_plan,
 )
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.checks.linearizability.trail import Linearization, order_of
 
 MAX_CONFIGURATIONS = 500_000
 """The budget of one search."""
@@ -49,10 +39,6 @@ MAX_SHRINK_WORK = 50_000
 
 MAX_TRIED_ANSWERS = 12
 """`valid_answers` tries this many answers. Each costs a search."""
-
-
-Linearization = list[tuple[int, Hashable]]
-"""Each step's number and the state after it, in the order in which they took effect."""
 
 
 def shortest_invalid_prefix(steps: list[Step], model: Model, result: SearchResult) -> list[Step]:
@@ -104,23 +90,6 @@ def linearization_of(steps: list[Step], model: Model) -> Linearization:
     plan = SearchPlan(steps, model)
     result = search_plan(plan, MAX_CONFIGURATIONS)
     return order_of(plan, result.trail) if result.is_linearizable else []
-
-
-def order_of(plan: SearchPlan, trail: Trail) -> Linearization:
-    """Expand a trail into a linearization. Steps without an answer are left out if they had no effect.
-
-    The search moves from one *return point* to the next, the moments at which an operation returns. At each it may
-    choose updates that take effect. To save time and memory it records only these choices, as its *trail*. It leaves
-    two things implicit, and the replay fills them in:
-
-    - A read takes effect as soon as it fits the state.
-    - A *blind* update, such as a write, sets the state whatever it was before. So it may *hide* other pending blind
-      updates: they took effect just before it, and no read saw them.
-
-    For example, if `write 1` and `write 2` overlap and a read then returns 2, the trail may have only `write 2`. The
-    linearization is `write 1`, `write 2`, `read 2`.
-    """
-    return _Replay(plan).run(_choices_in(trail))
 
 
 def shrink(steps: list[Step], model: Model, last: Step) -> list[Step]:
@@ -220,98 +189,3 @@ def _with_writers(steps: list[Step], involved: tuple[Step, ...]) -> list[Step]:
 
 def _invocation_row(step: Step) -> int:
     return step.invocation_row
-
-
-# The replay of a trail.
-
-
-class _Choice(NamedTuple):
-    """The search let the update `bit` take effect before the return point at `position`."""
-
-    position: int
-    bit: Bits
-
-
-def _choices_in(trail: Trail) -> list[_Choice]:
-    """Return the choices of a trail, oldest first. The trail is a linked list that starts with the newest."""
-    choices = []
-    while trail is not None:
-        trail, position, bit = trail
-        choices.append(_Choice(position, bit))
-    return choices[::-1]
-
-
-class _AppliedStep(NamedTuple):
-    step_index: int
-    state_after: StateNumber
-
-
-class _Replay:
-    """Replays a trail, and inserts the reads and overwritten updates that the search left implicit."""
-
-    def __init__(self, plan: SearchPlan) -> None:
-        self.plan = plan
-        self.transitions = plan.transitions
-        self.state = plan.transitions.state_number(plan.transitions.model.initial)
-        self.order: list[_AppliedStep] = []
-        self.applied_indexes: set[int] = set()
-        self.hider_positions: dict[Pending, int] = {}
-        """For each overwritten update: the position in `order` of the update that hid it."""
-
-    def run(self, choices: list[_Choice]) -> Linearization:
-        """Walk along the return points, and apply each choice at its point."""
-        points = self.plan.points
-        position = 0
-        for choice in choices:
-            while position < choice.position:
-                self._apply_reads(points[position])
-                position += 1
-            self._apply_reads(points[position])
-            self._apply_update(points[position], choice.bit)
-        for point in points[position:]:
-            self._apply_reads(point)
-
-        steps = self.plan.steps
-        states = self.transitions.states
-        return [(steps[index].number, states[state]) for index, state in self._order_with_hidden_updates()]
-
-    def _order_with_hidden_updates(self) -> Iterator[_AppliedStep]:
-        """Yield `order`, with each overwritten update right before the one that hid it."""
-        hidden_by: defaultdict[int, list[Pending]] = defaultdict(list)
-        for update, hider_position in self.hider_positions.items():
-            hidden_by[hider_position].append(update)
-        for position, applied_step in enumerate(self.order):
-            for update in hidden_by[position]:
-                yield _AppliedStep(update.step_index, update.implied_state)
-            yield applied_step
-
-    def _apply_reads(self, point: ReturnPoint) -> None:
-        """Apply the pending reads that fit the current state."""
-        for read in point.reads:
-            if read.step_index not in self.applied_indexes and read.implied_state == self.state:
-                self._record(read.step_index)
-
-    def _apply_update(self, point: ReturnPoint, bit: Bits) -> None:
-        """Apply an update. If it is blind, it hides the other pending blind updates."""
-        update = next(update for update in point.updates if update.bit == bit)
-        # An earlier update may have hidden it, but the search chose to apply it here.
-        self.hider_positions.pop(update, None)
-        self.state = self.transitions.move(self.state, update.opcode)
-        self._record(update.step_index)
-
-        if _is_blind(update):
-            for other in point.updates:
-                # An update without an answer need not take effect at all.
-                is_answered = other.return_row != END_OF_TIME
-                if _is_blind(other) and is_answered and other.step_index not in self.applied_indexes:
-                    self.hider_positions[other] = len(self.order) - 1
-        self._apply_reads(point)
-
-    def _record(self, step_index: int) -> None:
-        self.applied_indexes.add(step_index)
-        self.order.append(_AppliedStep(step_index, self.state))
-
-
-def _is_blind(update: Pending) -> bool:
-    """Return whether an update sets the state whatever it was before. Only then does the plan know its result."""
-    return update.implied_state != NO_STATE

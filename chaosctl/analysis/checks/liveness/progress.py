@@ -9,8 +9,6 @@ Other checks look for wrong answers, which a dead system never gives. This one f
     a simulated n1 reads a request, and neither answers nor refuses it (see `ignored_requests`)
 """
 
-from typing import ClassVar
-
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
 from chaosctl.analysis.checks.liveness.outage import find_outage
@@ -34,7 +32,7 @@ class Progress:
     node must also answer or refuse every request that it reads, even in a partition.
     """
 
-    rank: ClassVar[Rank] = Rank.PROGRESS
+    rank = Rank.PROGRESS
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -17,7 +17,7 @@ prepare until it commits or aborts. A *heuristic decision* ends that doubt witho
 """
 
 from operator import attrgetter
-from typing import ClassVar, Literal
+from typing import Literal
 
 from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, audit_evidence, event_evidence
@@ -56,7 +56,7 @@ class AtomicCommit:
     The decision never changes, unless a disk lost the first one.
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -77,7 +77,7 @@ class AtomicCommit:
 class SingleEffect:
     """Each participant commits a transaction at most once, also if it receives the request again."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Reported("committed"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -93,7 +93,7 @@ class SingleEffect:
 class NothingInDoubt:
     """After the grace period, every prepared transaction is committed or aborted."""
 
-    rank: ClassVar[Rank] = Rank.PROGRESS
+    rank = Rank.PROGRESS
     needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -114,7 +114,7 @@ class NothingInDoubt:
 class NothingReserved:
     """After the grace period, no reservation is left."""
 
-    rank: ClassVar[Rank] = Rank.PROGRESS
+    rank = Rank.PROGRESS
     needs = (Reported("frozen"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

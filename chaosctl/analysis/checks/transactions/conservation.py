@@ -1,4 +1,4 @@
-"""The checks `conservation` and `no-overdraft`: money and goods neither appear nor disappear, nor go below zero.
+"""The check `conservation`: money and goods neither appear nor disappear.
 
 An *audit* is a client's read of all balances on one node. The audits of different nodes are not a consistent cut
 (K. M. Chandy, L. Lamport, "Distributed Snapshots", 1985): a transfer in progress may be in one audit and not yet in
@@ -12,17 +12,10 @@ of -5:
     there is no such transfer                violation
 
 Nothing needs subtracting if one answer has all accounts: the audit of a full replica, or a read in Jepsen's bank test.
-
-`no-overdraft` looks in two places. An audit shows a negative balance directly. But an overdraft may be over before the
-next audit. So if the nodes report their commits, the check also replays them:
-
-    a0 opens with 10
-    commit a0 -15    violation: a0 holds -5
-    commit a0 +20    an audit now finds 15
 """
 
 from collections import Counter
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE
 from chaosctl.analysis.checks.evidence import (
@@ -39,15 +32,13 @@ from chaosctl.analysis.history.balances import (
     Audit,
     Replay,
     balance_reads,
-    can_replay,
-    commits_by_node,
     final_audits,
     opening_balances,
     replays_of,
     unit_of,
     unreported_commits,
 )
-from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.calls import calls_of, successful_calls
 from chaosctl.analysis.history.deliveries import dead_letters
 from chaosctl.analysis.history.event_types.transactions import Aborted, Committed
 from chaosctl.analysis.history.recording import Recording
@@ -71,7 +62,7 @@ class Conservation:
     In a history without audits, such as one of Jepsen's bank test, all reads of all accounts must have the same total.
     """
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Succeeded("audit", "read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -86,25 +77,6 @@ class Conservation:
         if is_replicated:
             return _judge_replicas(audits, sum(opening.values()))
         return _judge_shards(recording, audits, opening)
-
-
-class NoOverdraft:
-    """No account balance is ever below zero."""
-
-    rank: ClassVar[Rank] = Rank.DATA
-    needs = ()
-
-    def judge(self, recording: Recording) -> CheckResult:
-        audits = [call for call in calls_of(recording, "audit") if call.result is not None]
-        if not audits:  # In Jepsen's bank test, every read returns all balances.
-            audits = balance_reads(recording)
-        if overdraft := _find_audited_overdraft(audits) or _find_committed_overdraft(recording):
-            return overdraft
-
-        commit_count = sum(map(len, commits_by_node(recording).values()))
-        if not audits and not commit_count:
-            return too_few_operations(recording, "No audit succeeded, and no node committed a transaction.")
-        return passed("No account balance fell below zero.", audits=len(audits), commits=commit_count)
 
 
 def _judge_reads(recording: Recording) -> CheckResult:
@@ -208,13 +180,6 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
             return still_settling(recording, why)
 
     stuck = [gid for gid, change in change_by_gid.items() if change and gid in due]
-    return _report_wrong_total(recording, audits, unit, surplus, change_by_gid, stuck)
-
-
-def _report_wrong_total(
-    recording: Recording, audits: list[Audit], unit: str, surplus: int, change_by_gid: Counter[str], stuck: list[str]
-) -> CheckResult:
-    """Report a surplus. It is only overdue if it would vanish once the `stuck` transfers complete."""
     direction = "more" if surplus > 0 else "less"
     why = f"The final audits found {abs(surplus)} units of {unit} {direction} than at the start."
     evidence = [audit_evidence(audit) for audit in audits]
@@ -224,7 +189,11 @@ def _report_wrong_total(
 
     if not stuck or surplus != change_by_gid.total():  # Even if all transfers completed, the total would be wrong.
         return violated(why, *evidence)
+    return _report_stuck_transfers(recording, stuck, why, evidence)
 
+
+def _report_stuck_transfers(recording: Recording, stuck: list[str], why: str, evidence: list[Evidence]) -> CheckResult:
+    """Report a surplus that would vanish once these transfers complete."""
     # A dead letter is a message whose delivery was given up. Its transfer waits for an operator, not for more time.
     dead_transfers = {transfer_id_of(gid) for gid in dead_letters(recording)}
     if dead_transfers.issuperset(stuck):
@@ -248,37 +217,3 @@ def _audited_change_by_gid(replays: list[Replay], unit: str) -> Counter[str]:
             change = sum(amount for account, amount in commit.effects.items() if unit_of(account) == unit)
             change_by_gid[transfer_id_of(commit.event.gid)] += change
     return change_by_gid
-
-
-# Balances below zero.
-
-
-def _find_audited_overdraft(audits: list[Call]) -> CheckResult | None:
-    """Find a negative balance that a client saw. The result of an audit maps each account to its balance."""
-    for audit in audits:
-        for account, balance in audit.result.items():
-            if balance < 0:
-                text = f"an audit of {audit.last.node or client_name(audit.invoked)} found {balance} on {account}"
-                return _report_overdraft(account, balance, operation_evidence(audit.last, text))
-    return None
-
-
-def _find_committed_overdraft(recording: Recording) -> CheckResult | None:
-    """Replay each node's commits, to find a negative balance that no audit saw."""
-    opening = opening_balances(recording)
-    for node, commits in commits_by_node(recording).items():
-        # A replay needs the opening balances, the amounts of every commit, and a disk that lost none of them.
-        if not opening or not can_replay(recording, node):
-            continue
-        balances = Counter(opening)
-        for commit in commits:
-            balances.update(commit.effects)  # A Counter adds the change of each account to its balance.
-            for account in commit.effects:
-                if balances[account] < 0:
-                    text = f"committed {commit.event.gid}, which left {balances[account]} on {account}"
-                    return _report_overdraft(account, balances[account], event_evidence(commit.event, text))
-    return None
-
-
-def _report_overdraft(account: str, balance: int, evidence: Evidence) -> CheckResult:
-    return violated(f"{account} was overdrawn: its balance was {balance}.", evidence)

@@ -1,7 +1,7 @@
-"""The check `local-conservation`: every audit of a node fits the transactions that this node has committed.
+"""Checks of one node's balances at every moment of the run, from its audits and the transactions that it committed.
 
-An *audit* is a client's read of all balances on one node. It must include each commit before its request, and none
-after its answer. A commit in between is *concurrent*, and the audit may include all of it or nothing:
+An *audit* is a client's read of all balances on one node. For `local-conservation`, it must include each commit before
+its request, and none after its answer. A commit in between is *concurrent*: the audit may include all of it or nothing.
 
     a0 and a1 open with 100 each, and a transfer of 5 is concurrent with the audit
     100, 100    allowed
@@ -10,6 +10,13 @@ after its answer. A commit in between is *concurrent*, and the audit may include
 
 So the check subtracts the opening balances and the earlier commits from the audit. In the last row, a0 -5 remains. Some
 of the concurrent commits must add up to exactly this remainder.
+
+`no-overdraft` looks in two places. An audit shows a negative balance directly. But an overdraft may be over before the
+next audit. So if the nodes report their commits, the check also replays them:
+
+    a0 opens with 10
+    commit a0 -15    violation: a0 holds -5
+    commit a0 +20    an audit now finds 15
 """
 
 from bisect import bisect_right
@@ -17,10 +24,17 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, changes_text, event_evidence, operation_evidence
+from chaosctl.analysis.checks.evidence import (
+    MAX_EXAMPLES,
+    changes_text,
+    client_name,
+    event_evidence,
+    operation_evidence,
+)
 from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.history.balances import (
     Commit,
+    balance_reads,
     can_replay,
     commits_by_node,
     opening_balances,
@@ -31,7 +45,7 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.event_types.transactions import Effects
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
 
 MAX_CONCURRENT_COMMITS = 10
 """An audit with more concurrent commits is skipped, because every subset of them must be tried."""
@@ -61,6 +75,28 @@ class LocalConservation:
             why = "No audit could be compared: the commits before it are not fully known."
             return too_few_operations(recording, why)
         return passed("Every audit fits the transactions that its node had committed.", audits=compared_count)
+
+
+class NoOverdraft:
+    """No account balance is ever below zero."""
+
+    rank = Rank.DATA
+    needs = ()
+
+    def judge(self, recording: Recording) -> CheckResult:
+        audits = [call for call in calls_of(recording, "audit") if call.result is not None]
+        if not audits:  # In Jepsen's bank test, every read returns all balances.
+            audits = balance_reads(recording)
+        if overdraft := _find_audited_overdraft(audits) or _find_committed_overdraft(recording):
+            return overdraft
+
+        commit_count = sum(map(len, commits_by_node(recording).values()))
+        if not audits and not commit_count:
+            return too_few_operations(recording, "No audit succeeded, and no node committed a transaction.")
+        return passed("No account balance fell below zero.", audits=len(audits), commits=commit_count)
+
+
+# Audits that the commits do not explain.
 
 
 _FrozenEffects = frozenset[tuple[str, int]]
@@ -145,3 +181,37 @@ def _sum_effects(left: Effects, right: Effects) -> _FrozenEffects:
     """Add two sets of changes, account by account."""
     sums = {account: left.get(account, 0) + right.get(account, 0) for account in left.keys() | right.keys()}
     return frozenset((account, change) for account, change in sums.items() if change)
+
+
+# Balances below zero.
+
+
+def _find_audited_overdraft(audits: list[Call]) -> CheckResult | None:
+    """Find a negative balance that a client saw. The result of an audit maps each account to its balance."""
+    for audit in audits:
+        for account, balance in audit.result.items():
+            if balance < 0:
+                text = f"an audit of {audit.last.node or client_name(audit.invoked)} found {balance} on {account}"
+                return _report_overdraft(account, balance, operation_evidence(audit.last, text))
+    return None
+
+
+def _find_committed_overdraft(recording: Recording) -> CheckResult | None:
+    """Replay each node's commits, to find a negative balance that no audit saw."""
+    opening = opening_balances(recording)
+    for node, commits in commits_by_node(recording).items():
+        # A replay needs the opening balances, the amounts of every commit, and a disk that lost none of them.
+        if not opening or not can_replay(recording, node):
+            continue
+        balances = Counter(opening)
+        for commit in commits:
+            balances.update(commit.effects)  # A Counter adds the change of each account to its balance.
+            for account in commit.effects:
+                if balances[account] < 0:
+                    text = f"committed {commit.event.gid}, which left {balances[account]} on {account}"
+                    return _report_overdraft(account, balances[account], event_evidence(commit.event, text))
+    return None
+
+
+def _report_overdraft(account: str, balance: int, evidence: Evidence) -> CheckResult:
+    return violated(f"{account} was overdrawn: its balance was {balance}.", evidence)

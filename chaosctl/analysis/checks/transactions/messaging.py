@@ -22,7 +22,7 @@ finding fails it.
 """
 
 from operator import attrgetter
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
@@ -61,7 +61,7 @@ class NothingLeft:
     A message becomes a dead letter after `max_deliveries` failed deliveries. An operator can have it delivered again.
     """
 
-    rank: ClassVar[Rank] = Rank.PROGRESS
+    rank = Rank.PROGRESS
     needs = (Reported("message_stored"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -98,7 +98,7 @@ class NothingLeft:
 class AcknowledgedMessages:
     """Every message that the message broker acknowledged reaches its consumer."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Reported("message_acknowledged"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

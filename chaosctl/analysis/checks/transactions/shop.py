@@ -26,7 +26,7 @@ answer to `browse` names an item and the units `left` in each stock. With an exp
 from collections import Counter
 from collections.abc import Iterator
 from itertools import product
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
@@ -52,7 +52,7 @@ CLOCK_DRIFT_FACTOR = 1.1
 class OrdersKept:
     """Every acknowledged order is in the final list of every storefront."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("books"), Succeeded("order"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -94,7 +94,7 @@ class OrdersSettled:
 class SoldOnce:
     """No order is sold or charged twice."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("sales"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -110,7 +110,7 @@ class SoldOnce:
 class NeverOversold:
     """No item is sold more often than it was in stock."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Sent("sales"),)
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -14,7 +14,7 @@ For example, a transfer of 5 from a0 to a1 may end with these commits:
 """
 
 from collections import Counter, defaultdict
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, changes_text, event_evidence, legs_text, operation_evidence
@@ -32,7 +32,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, ove
 class EventualAtomicity:
     """At the end, each transfer is complete, or its money is back."""
 
-    rank: ClassVar[Rank] = Rank.DATA
+    rank = Rank.DATA
     needs = (Reported("committed"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
