@@ -25,7 +25,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import call_text, operation_evidence, timed_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model
-from chaosctl.analysis.checks.linearizability.plan import Step
+from chaosctl.analysis.checks.linearizability.plan import NO_VALUE, Step
 from chaosctl.analysis.checks.linearizability.search import SearchResult, search
 from chaosctl.analysis.checks.linearizability.shrink import (
     linearization_of,
@@ -50,9 +50,6 @@ MAX_SUSPECT_READS = 6
 
 MAX_CONFIGURATIONS_PER_SUSPECT = 30_000
 """The budget of each of these searches, in nodes of the search tree."""
-
-NO_VALUE = object()
-"""Marks an operation that observes or writes no whole value, such as an append."""
 
 
 def explain_violation(
@@ -81,8 +78,8 @@ class _Diagnosis:
         self.model = model
         self.invalid_prefix = shortest_invalid_prefix(steps, model, result)
         answered = [step for step in self.invalid_prefix if step.return_row is not None]
-        self.last_answered = max(answered, key=_return_row)
-        self.end_row = _return_row(self.last_answered)
+        self.last_answered = max(answered, key=lambda step: step.end_row)
+        self.end_row = self.last_answered.end_row
 
         # The prefix is the shortest invalid one, so it has a valid order if we cut it one row before its last answer.
         self.valid_order = linearization_of(prefix_until(self.invalid_prefix, model, self.end_row - 1), model)
@@ -115,7 +112,7 @@ class _Diagnosis:
         if self.overwrite:
             by_relevance += [self.overwrite.witness, self._missed_write()]
         by_relevance += [self._writer_of(answer) for answer in self.valid_answers[:MAX_SHOWN_VALID_ANSWERS]]
-        by_relevance.append(self._writer_of(_observed_value(self.blamed)))
+        by_relevance.append(self._writer_of(self.blamed.observed))
         if not self.overwrite:  # There is no short proof, so show as much of the counterexample as fits.
             by_relevance += reversed(self.involved)
 
@@ -133,7 +130,7 @@ class _Diagnosis:
 
     def _writer_of(self, value: object) -> Step | None:
         """Return the update that produced a state, or None for the initial state."""
-        writers = [step for step in self.invalid_prefix if _written_value(step) == value]
+        writers = [step for step in self.invalid_prefix if step.written == value]
         if writers:
             return writers[-1]
 
@@ -176,24 +173,25 @@ def _overwrite_before(steps: Sequence[Step], model: Model, read: Step) -> _Overw
     by the time that its write, or a read of it, returned. Suppose that an operation began after that, showed another
     value, and returned before `read` began. Then the value was gone for good, and that operation is the witness.
     """
-    value = _observed_value(read)
+    value = read.observed
     if value is NO_VALUE or not _is_unique(value, steps, model):
         return None
     others = [step for step in steps if step.number != read.number]
     present_since = _present_since(value, others, model)
 
-    before_read = [step for step in others if _return_row(step) < read.invocation_row]
+    before_read = [step for step in others if step.end_row < read.invocation_row]
     for step in sorted(before_read, key=lambda step: step.invocation_row, reverse=True):
         # A cas that found the value came after it, whenever it began.
-        is_later = step.invocation_row > present_since or _observed_value(step) == value
-        if is_later and _value_after(step) not in (NO_VALUE, value):
-            return _Overwrite(newer_value=_value_after(step), witness=step)
+        is_later = step.invocation_row > present_since or step.observed == value
+        value_after = step.observed if step.written is NO_VALUE else step.written
+        if is_later and value_after not in (NO_VALUE, value):
+            return _Overwrite(newer_value=value_after, witness=step)
     return None
 
 
 def _is_unique(value: object, steps: Sequence[Step], model: Model) -> bool:
     """Return whether a value has exactly one source: one write, or the initial state."""
-    written = [_written_value(step) for step in steps if step.f not in model.reads]
+    written = [step.written for step in steps if step.f not in model.reads]
     if NO_VALUE in written:
         return False  # Appends may have made the same value again.
     return [model.initial, *written].count(value) == 1
@@ -203,8 +201,8 @@ def _present_since(value: object, steps: Sequence[Step], model: Model) -> int:
     """Return the row by which the object had certainly held a unique value, or END_OF_TIME."""
     if value == model.initial:
         return BEFORE_FIRST_ROW
-    witnesses = [step for step in steps if value in (_observed_value(step), _written_value(step))]
-    return min(map(_return_row, witnesses), default=END_OF_TIME)
+    witnesses = [step for step in steps if value in (step.observed, step.written)]
+    return min((step.end_row for step in witnesses), default=END_OF_TIME)
 
 
 # Wording.
@@ -215,10 +213,10 @@ def _why_invalid(key: Hashable, call: Call, step: Step, overwrite: _Overwrite | 
     if overwrite is None:
         return f"No valid order of the operations explains this answer: {operation}."
     newer = value_text(overwrite.newer_value)
-    if _observed_value(step) is None:
+    if step.observed is None:
         return f"{operation}, but {newer} was already written."
     # "It" is the value of a read. A cas has two values, so the sentence names the one that it means.
-    stale = value_text(_observed_value(step)) if step.f == "cas" else "it"
+    stale = value_text(step.observed) if step.f == "cas" else "it"
     return f"{operation}, but {newer} had already replaced {stale}."
 
 
@@ -236,32 +234,3 @@ def _state_text(state: object) -> str:
     if isinstance(state, frozenset):
         return value_text(sorted(state, key=value_text))
     return value_text(state)
-
-
-# What a step shows about the state.
-
-
-def _return_row(step: Step) -> int:
-    return END_OF_TIME if step.return_row is None else step.return_row
-
-
-def _observed_value(step: Step) -> object:
-    """Return the value that a read or a cas found, or NO_VALUE."""
-    if step.f == "cas":
-        expected, _new = step.value
-        return expected
-    return step.value if step.f in ("read", "get") else NO_VALUE
-
-
-def _written_value(step: Step) -> object:
-    """Return the value that a write or a cas stored, or NO_VALUE."""
-    if step.f == "cas":
-        _expected, new = step.value
-        return new
-    return step.value if step.f in ("write", "put") else NO_VALUE
-
-
-def _value_after(step: Step) -> object:
-    """Return the value that the object held right after a step, or NO_VALUE."""
-    written = _written_value(step)
-    return _observed_value(step) if written is NO_VALUE else written

@@ -9,11 +9,10 @@ The problem is NP-complete, so every search has a budget of *configurations*, th
 budget runs out and no other key has a violation, the result is unknown.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from chaosctl.analysis.checks.consistency.objects import (
-    ObjectKey,
     Objects,
     has_keys,
     infer_model,
@@ -80,7 +79,7 @@ def judge_objects(
     models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
     steps = {key: steps_of(calls, model) for key, calls in objects.items()}
     operation_count = sum(map(len, steps.values()))
-    answer_count = _count_compared(objects, steps, models_by_key)
+    answer_count = sum(_count_compared(objects[key], steps[key], models_by_key[key]) for key in objects)
 
     undecided = dict(steps)
     remaining_budget = MAX_TOTAL_CONFIGURATIONS
@@ -124,31 +123,17 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
     keyed = has_keys(calls, model)
     steps = []
     for number, call in enumerate(calls):
-        outcome = call.outcome
-        if outcome == "ok":
-            steps.append(_successful_step(number, call, model, keyed=keyed))
-        elif outcome == "info" and call.invoked.f not in model.reads:
-            steps.append(_indeterminate_step(number, call, model, keyed=keyed))
+        request = call.invoked
+        has_result = request.f in model.result_operations
+        if call.outcome == "ok":
+            value = _bare_value(call.result if has_result else request.value, keyed=keyed)
+            steps.append(Step(number, request.f, value, request.index, call.last.index))
+        elif call.outcome == "info" and request.f not in model.reads:
+            value = _bare_value(request.value, keyed=keyed)
+            if has_result:  # A dequeue may have removed a message, but the client never learned which one.
+                value = model.without_answer(value)
+            steps.append(Step(number, request.f, value, request.index, return_row=None))
     return steps
-
-
-def _successful_step(number: int, call: Call, model: Model, *, keyed: bool) -> Step:
-    """Return the step of a call that succeeded. Its value is the result of a read, and the argument of a write."""
-    request = call.invoked
-    answer = call.last
-    value = answer.value if request.f in model.result_operations else request.value
-    return Step(number, request.f, _bare_value(value, keyed=keyed), request.index, answer.index)
-
-
-def _indeterminate_step(number: int, call: Call, model: Model, *, keyed: bool) -> Step:
-    """Return the step of an update that may or may not have taken effect. Such a step has no end."""
-    request = call.invoked
-    value = _bare_value(request.value, keyed=keyed)
-    if request.f in model.result_operations:
-        # A dequeue, for example, may have removed a message, but the client never learned which one.
-        # The model supplies a placeholder that matches every result.
-        value = model.without_answer(value)
-    return Step(number, request.f, value, request.index, None)
 
 
 def _bare_value(value: Any, *, keyed: bool) -> Any:
@@ -157,24 +142,6 @@ def _bare_value(value: Any, *, keyed: bool) -> Any:
 
 
 # Whether the history tested anything.
-
-
-def _count_compared(
-    objects: Objects, steps: Mapping[ObjectKey, Sequence[Step]], models: Mapping[ObjectKey, Model]
-) -> int:
-    """Count the answers that could have been wrong. Zero means that a system without storage would have passed.
-
-    A lock returns no values, so it is put to the test only when a process requests it while another one holds it.
-
-    A history of writes alone always has a valid order, and proves nothing. The count adds up over all objects:
-
-        read null, write 5        0 compared: a system that stores nothing gives the same answers
-        write 5, read 5           1 compared
-        write 5, read null        1 compared: the read could have shown the write
-    """
-    if any(isinstance(model, Mutex) for model in models.values()):
-        return sum(_count_contended_acquires(calls) for calls in objects.values())
-    return sum(_count_compared_in_object(objects[key], steps[key], models[key]) for key in steps)
 
 
 def _why_nothing_compared(model: Model) -> str:
@@ -187,14 +154,19 @@ def _why_nothing_compared(model: Model) -> str:
     return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
 
 
-def _count_compared_in_object(calls: list[Call], steps: Sequence[Step], model: Model) -> int:
-    """Count the answers of one object that could have been wrong.
+def _count_compared(calls: list[Call], steps: Sequence[Step], model: Model) -> int:
+    """Count the answers of one object that could have been wrong. With none, a system without storage would pass.
 
     An answer that shows an update always counts. One that shows none, such as a read of null, counts in two cases:
 
     - An update was acknowledged before the call began, so the answer could have missed it.
     - A write was refused before the call began, so the answer could have shown a write that must not take effect.
+
+    So `write 5, read null` has one such answer, and `read null, write 5` has none.
     """
+    if isinstance(model, Mutex):  # A lock returns no values. Only a request while another holds it puts it to the test.
+        return _count_contended_acquires(calls)
+
     refused = (call for call in calls if call.outcome == "fail" and call.invoked.f in model.blind_updates)
     first_refusal_row = min((call.last.index for call in refused), default=END_OF_TIME)
     first_update_row = END_OF_TIME

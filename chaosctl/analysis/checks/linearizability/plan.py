@@ -29,6 +29,9 @@ from chaosctl.analysis.history.records import END_OF_TIME
 NO_STATE = -1
 """Stands in for a state number if there is none: a transition is impossible, or an operation implies no fixed state."""
 
+NO_VALUE = object()
+"""Marks an operation that observes or writes no whole value, such as an append."""
+
 STATE_BYTES = 400
 """Approximate memory per state, in addition to its value."""
 
@@ -57,17 +60,24 @@ class Step(NamedTuple):
     return_row: int | None
     """None if the operation is indeterminate."""
 
+    @property
+    def end_row(self) -> int:
+        """The row by which it had taken effect: its return, or END_OF_TIME if it is indeterminate."""
+        return END_OF_TIME if self.return_row is None else self.return_row
 
-def written_value(step: Step) -> Hashable:
-    """Return the value that a write or cas stores."""
-    value: Hashable = step.value[1] if step.f == "cas" else step.value
-    return value
+    @property
+    def observed(self) -> Any:
+        """The value that a read or a cas found, or NO_VALUE."""
+        if self.f == "cas":
+            return self.value[0]
+        return self.value if self.f in ("read", "get") else NO_VALUE
 
-
-def observed_value(step: Step) -> Hashable:
-    """Return the value that a read or cas found."""
-    value: Hashable = step.value[0] if step.f == "cas" else step.value
-    return value
+    @property
+    def written(self) -> Any:
+        """The value that a write or a cas stored, or NO_VALUE."""
+        if self.f == "cas":
+            return self.value[1]
+        return self.value if self.f in ("write", "put") else NO_VALUE
 
 
 class Pending(msgspec.Struct, frozen=True, order=True, gc=False):

@@ -40,7 +40,7 @@ from itertools import pairwise
 
 import msgspec
 
-from chaosctl.analysis.checks.linearizability.plan import Step, observed_value, timeline, written_value
+from chaosctl.analysis.checks.linearizability.plan import Step, timeline
 from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
 
 Conflict = tuple[Step, ...]
@@ -65,7 +65,7 @@ def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | N
         if step.f == "read":
             values.readers[step.value].append(step)
             continue
-        written = written_value(step)
+        written = step.written
         if written in values.writer or written in unanswered or written == initial:
             return None
         if step.return_row is None:
@@ -78,7 +78,7 @@ def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | N
         return conflict
     if conflict := _find_double_replacement(values):
         return conflict
-    values.replacer = {observed_value(step): step for step in values.writer.values() if step.f == "cas"}
+    values.replacer = {step.observed: step for step in values.writer.values() if step.f == "cas"}
     return _find_block_conflict(values, initial)
 
 
@@ -107,6 +107,19 @@ class _Block(msgspec.Struct):
     first_to_return: Step | None = None
     last_invoked: Step | None = None
 
+    def extend(self, step: Step, before: Step | None) -> Conflict:
+        """Extend the zone by `step`. Return both steps if it returned before its predecessor `before` began."""
+        return_row = step.end_row
+        if before is not None and return_row < before.invocation_row:
+            return before, step
+        if return_row < self.first_return:
+            self.first_return = return_row
+            self.first_to_return = step
+        if step.invocation_row > self.last_invocation:
+            self.last_invocation = step.invocation_row
+            self.last_invoked = step
+        return ()
+
 
 class _StepsByValue(msgspec.Struct):
     """For each value its write, its reads, and the cas that replaced it."""
@@ -122,13 +135,13 @@ def _add_observed_writes(values: _StepsByValue, unanswered: dict[Hashable, Step]
     If such an update is a cas, it observed a value in turn. That value's update must then have happened too.
     """
     observed = list(values.readers)
-    observed += [observed_value(step) for step in values.writer.values() if step.f == "cas"]
+    observed += [step.observed for step in values.writer.values() if step.f == "cas"]
     while observed:
         value = observed.pop()
         if (step := unanswered.pop(value, None)) is not None:
             values.writer[value] = step
             if step.f == "cas":
-                observed.append(observed_value(step))
+                observed.append(step.observed)
 
 
 def _find_unwritten_read(values: _StepsByValue, initial: Hashable) -> Conflict:
@@ -144,7 +157,7 @@ def _find_double_replacement(values: _StepsByValue) -> Conflict:
     replacers: dict[Hashable, Step] = {}
     for step in values.writer.values():
         if step.f == "cas":
-            replaced = observed_value(step)
+            replaced = step.observed
             if replaced in replacers:
                 return (replacers[replaced], step)
             replacers[replaced] = step
@@ -170,32 +183,18 @@ def _add_chain(block: _Block, values: _StepsByValue, value: Hashable) -> Conflic
     """
     while True:
         writer = values.writer.get(value)
-        if writer is not None and (conflict := _extend_zone(block, writer, block.last_invoked)):
+        if writer is not None and (conflict := block.extend(writer, block.last_invoked)):
             return conflict
 
         before = block.last_invoked  # Fixed for all readers, because they may come in any order.
         for reader in values.readers.get(value, ()):
-            if conflict := _extend_zone(block, reader, before):
+            if conflict := block.extend(reader, before):
                 return conflict
 
         replacer = values.replacer.get(value)
         if replacer is None:
             return ()
-        value = written_value(replacer)
-
-
-def _extend_zone(block: _Block, step: Step, before: Step | None) -> Conflict:
-    """Extend the zone by `step`. Return both steps if it returned before its predecessor `before` began."""
-    return_row = END_OF_TIME if step.return_row is None else step.return_row
-    if before is not None and return_row < before.invocation_row:
-        return before, step
-    if return_row < block.first_return:
-        block.first_return = return_row
-        block.first_to_return = step
-    if step.invocation_row > block.last_invocation:
-        block.last_invocation = step.invocation_row
-        block.last_invoked = step
-    return ()
+        value = replacer.written
 
 
 def _find_unreachable_cas(values: _StepsByValue, roots: list[Hashable]) -> Conflict:
@@ -209,7 +208,7 @@ def _find_unreachable_cas(values: _StepsByValue, roots: list[Hashable]) -> Confl
     for root in roots:
         value = root
         while (step := values.replacer.get(value)) is not None:
-            value = written_value(step)
+            value = step.written
             reached.add(value)
     return tuple(step for value, step in values.writer.items() if value not in reached)
 
@@ -285,7 +284,7 @@ class _PossibleValues:
             concurrent |= bit
 
         if step.f != "read":
-            bit = self._assign_bit(written_value(step))
+            bit = self._assign_bit(step.written)
             self._updates.append(bit)
             self._possible |= bit
             if step.return_row is None:
@@ -305,7 +304,7 @@ class _PossibleValues:
             concurrent |= bit
 
         observable = invocation.possible | concurrent
-        if step.f != "write" and not observable & self._bits.get(observed_value(step), 0):
+        if step.f != "write" and not observable & self._bits.get(step.observed, 0):
             return False
 
         own = self._bits[step.value] if step.f == "read" else self._pending_updates.pop(step.number)

@@ -15,13 +15,12 @@ larger.
 """
 
 from collections.abc import Hashable
+from operator import attrgetter
 
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
 from chaosctl.analysis.checks.linearizability.plan import (
     SearchPlan,
     Step,
-    observed_value,
-    written_value,
 )
 from chaosctl.analysis.checks.linearizability.search import (
     SearchResult,
@@ -135,7 +134,7 @@ def valid_answers(steps: list[Step], model: Model, read: Step, order: Linearizat
     candidates = _likely_states(others, model, read, order)
     answers = []
     for answer in candidates[:MAX_TRIED_ANSWERS]:
-        corrected = sorted([*others, read._replace(value=answer)], key=_invocation_row)
+        corrected = sorted([*others, read._replace(value=answer)], key=attrgetter("invocation_row"))
         if decide_linearizability(corrected, model, MAX_CONFIGURATIONS // MAX_TRIED_ANSWERS).is_linearizable:
             answers.append(answer)
     return answers
@@ -145,7 +144,7 @@ def _likely_states(others: list[Step], model: Model, read: Step, order: Lineariz
     """Return states that a read may have met: the latest, the results of concurrent updates, then older ones."""
     newest_first = [state for _number, state in reversed(order)]
     latest = newest_first[0] if newest_first else model.initial
-    concurrent = [step for step in others if step.return_row is None or step.return_row > read.invocation_row]
+    concurrent = [step for step in others if step.end_row > read.invocation_row]
     updated = [model.apply(latest, step.f, step.value) for step in concurrent if step.f not in model.reads]
     distinct = dict.fromkeys([latest, *updated, *newest_first])
     return [state for state in distinct if state is not IMPOSSIBLE]
@@ -163,7 +162,7 @@ def _without_unread_writes(steps: list[Step], model: Model, last: Step) -> list[
     """
     if not isinstance(model, Register):
         return steps
-    observed = {observed_value(step) for step in steps if step.f in ("read", "cas")}
+    observed = {step.observed for step in steps if step.f in ("read", "cas")}
     return [step for step in steps if step.f != "write" or step is last or step.value in observed]
 
 
@@ -175,7 +174,7 @@ def _with_writers(steps: list[Step], involved: tuple[Step, ...]) -> list[Step]:
     writers: dict[Hashable, list[Step]] = {}
     for step in steps:
         if step.f != "read":
-            writers.setdefault(written_value(step), []).append(step)
+            writers.setdefault(step.written, []).append(step)
     by_number: dict[int, Step] = {}
     to_visit = list(involved)
     while to_visit:
@@ -184,8 +183,4 @@ def _with_writers(steps: list[Step], involved: tuple[Step, ...]) -> list[Step]:
             by_number[step.number] = step
             values = step.value if step.f == "cas" else (step.value,)
             to_visit += [writer for value in values for writer in writers.get(value, ())]
-    return sorted(by_number.values(), key=_invocation_row)
-
-
-def _invocation_row(step: Step) -> int:
-    return step.invocation_row
+    return sorted(by_number.values(), key=attrgetter("invocation_row"))
