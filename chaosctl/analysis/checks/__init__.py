@@ -107,7 +107,7 @@ CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
         "nothing-reserved": "chaosctl.analysis.checks.transactions.atomic_commit:NothingReserved",
     },
     "outbox": {
-        "reconciles-exactly": "chaosctl.analysis.checks.transactions.messaging:ReconcilesExactly",
+        "reconciles-exactly": "chaosctl.analysis.checks.transactions.reconciliation:ReconcilesExactly",
     },
     "eventual": {
         "convergence": "chaosctl.analysis.checks.consistency.replicas:Convergence",

@@ -40,6 +40,9 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed
 TaskId = str
 """The number of a task as text, because the keys of an audit's JSON object are text."""
 
+_Proof = Operation | TaskAccepted
+"""Shows that the system took a task on: the answer to its client, or else the report of a leader."""
+
 
 class NoTaskLost:
     """At the end, every answered or accepted task is done."""
@@ -52,16 +55,14 @@ class NoTaskLost:
         if not audits:
             return too_few_final_reads(recording, "No final audit was answered.")
 
-        accepted: dict[TaskId, TaskAccepted] = {}
+        tasks: dict[TaskId, _Proof] = {}
         for event in events_of(recording, TaskAccepted):
-            accepted.setdefault(str(event.task), event)
-        answers = {str(call.invoked.value): call.last for call in successful_calls(recording, "task")}
-        tasks = list(accepted | answers)  # The IDs in either of them.
+            tasks.setdefault(str(event.task), event)
+        tasks |= {str(call.invoked.value): call.last for call in successful_calls(recording, "task")}
 
         for audit in audits:
-            missing = [task for task in tasks if task not in audit.result]
-            if missing:
-                return _report_lost_tasks(recording, audit, missing, accepted, answers)
+            if missing := {task: proof for task, proof in tasks.items() if task not in audit.result}:
+                return _report_lost_tasks(recording, audit, missing)
         return passed("At the end, every accepted task was done.", tasks=len(tasks))
 
 
@@ -196,25 +197,19 @@ def _report_forgotten_tasks(leader: Serving, newest_answer: Operation, answered_
     )
 
 
-def _report_lost_tasks(
-    recording: Recording,
-    audit: Call,
-    missing: list[TaskId],
-    accepted: dict[TaskId, TaskAccepted],
-    answers: dict[TaskId, Operation],
-) -> CheckResult:
+def _report_lost_tasks(recording: Recording, audit: Call, missing: dict[TaskId, _Proof]) -> CheckResult:
     """Report the tasks that an audit lacks. An answered one is the best example, because it is certainly lost."""
     text = f"the final audit through {audit.invoked.node} listed {len(audit.result)} tasks"
     listing = operation_evidence(audit.last, text)
-    task = next((task for task in missing if task in answers), missing[0])
-    if task in answers:
+    task = next((task for task in missing if isinstance(missing[task], Operation)), next(iter(missing)))
+    proof = missing[task]
+    if isinstance(proof, Operation):
         why = f"Task {task} was answered, but the final audit does not list it."
-        answer = operation_evidence(answers[task], f"task {task} was answered")
-        return violated(why, answer, listing, lost=len(missing))
+        return violated(why, operation_evidence(proof, f"task {task} was answered"), listing, lost=len(missing))
     why = f"Task {task} was accepted, but the final audit does not list it."
-    finding = violated(why, event_evidence(accepted[task], f"accepted task {task}"), listing, lost=len(missing))
+    finding = violated(why, event_evidence(proof, f"accepted task {task}"), listing, lost=len(missing))
     # No client has an answer, so the task may still be running. This fails only if it had enough time.
-    return overdue_in_final_read(recording, audit, accepted[task].time, finding)
+    return overdue_in_final_read(recording, audit, proof.time, finding)
 
 
 class _CountedRun(NamedTuple):

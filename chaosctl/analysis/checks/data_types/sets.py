@@ -9,8 +9,7 @@ The check is stricter than Jepsen's `set-full`. It requires each element on ever
 unknown elements. It also measures for how long reads were stale.
 """
 
-from collections import Counter
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, responder_name, timed_evidence, value_text
@@ -87,8 +86,7 @@ def _find_invalid_read(adds: list[Call], reads: list[Call], initial: list[object
     for read in sorted(reads, key=lambda read: read.last.time):
         elements = _elements_of(read.result)
         if len(elements) != len(read.result or ()):
-            [(repeated, _times)] = Counter(map(_element_key, read.result)).most_common(1)
-            return _report_invalid_read(read, f"returned {_element_text(repeated)} twice in one read.")
+            return _report_invalid_read(read, f"returned {value_text(next(_repeats(read.result)))} twice in one read.")
         for element in elements - examined:
             if element not in requested_ns or requested_ns[element] > read.last.time:
                 return _report_invalid_read(read, f"returned {_element_text(element)}, but no client had added it.")
@@ -101,6 +99,14 @@ def _find_invalid_read(adds: list[Call], reads: list[Call], initial: list[object
 def _report_invalid_read(read: Call, complaint: str) -> CheckResult:
     node = responder_name(read)
     return violated(f"{node} {complaint}", operation_evidence(read.last, f"{node} answered"))
+
+
+def _repeats(elements: list[object]) -> Iterator[object]:
+    seen: set[ElementKey] = set()
+    for element in elements:
+        if _element_key(element) in seen:
+            yield element
+        seen.add(_element_key(element))
 
 
 # Final reads: no lost element.

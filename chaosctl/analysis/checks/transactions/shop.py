@@ -137,30 +137,9 @@ class SoftStateBounded:
         expiry_s = recording.info.options.get("expiry")
         if not isinstance(expiry_s, int | float):
             return not_applicable(recording, "The allowed age (expiry) is not declared.")
-        max_age_ns = round(expiry_s * CLOCK_DRIFT_FACTOR * NS_PER_S)
-        all_levels = stock_levels(recording)
         answers = successful_calls(recording, "browse")
-
-        suspicion = None  # A finding that a busy machine can explain. It is the result only if no certain one follows.
-        for call in answers:
-            item = call.result["item"]
-            # The storefront read its cache at some moment of the call, and the entry was at most `max_age_ns` old.
-            start_ns = call.invoked.time - max_age_ns
-            end_ns = call.last.time
-            for stock, units in call.result["left"].items():
-                levels = all_levels.get((stock, item), [])
-                if had_level(levels, units, start_ns, end_ns):
-                    continue
-
-                finding = _report_outdated_level(call, stock, levels, expiry_s, len(answers))
-
-                # On a busy machine, the runner records events late, so the true level may have changed at another time.
-                # The finding is certain only if it also holds in an interval that is wider by the measured delays.
-                margin_ns = time_lost_ns(recording, start_ns, end_ns)
-                if not had_level(levels, units, start_ns - margin_ns, end_ns + margin_ns):
-                    return finding
-                suspicion = suspected_on_busy_machine(finding, recording)
-        return suspicion or passed(f"No answer was older than {expiry_s:g} s.", answers=len(answers))
+        finding = most_severe(_find_outdated_levels(recording, answers, expiry_s))
+        return finding or passed(f"No answer was older than {expiry_s:g} s.", answers=len(answers))
 
 
 # Sales and charges.
@@ -319,19 +298,29 @@ def _sold_out_ns(levels: list[StockLevel]) -> int:
 # Outdated stock levels.
 
 
-def _report_outdated_level(
-    browse: Call, stock: str, levels: list[StockLevel], expiry_s: float, answer_count: int
-) -> CheckResult:
-    units = browse.result["left"][stock]
-    claim = f"{browse.last.node} told a client that {stock} has {units} units of item {browse.result['item']}"
-    why = f"{claim}, but this was not true at any time in the last {expiry_s:g} s."
-    evidence = [operation_evidence(browse.last, claim), *_first_drop_below(units, levels)]
-    return violated(why, *evidence, answers=answer_count)
+def _find_outdated_levels(recording: Recording, answers: list[Call], expiry_s: float) -> Iterator[CheckResult]:
+    """Yield the findings that a busy machine can explain, and stop at the first certain one."""
+    max_age_ns = round(expiry_s * CLOCK_DRIFT_FACTOR * NS_PER_S)
+    all_levels = stock_levels(recording)
+    for browse in answers:
+        item = browse.result["item"]
+        # The storefront read its cache at some moment of the call, and the entry was at most `max_age_ns` old.
+        start_ns = browse.invoked.time - max_age_ns
+        end_ns = browse.last.time
+        for stock, units in browse.result["left"].items():
+            levels = all_levels.get((stock, item), [])
+            if had_level(levels, units, start_ns, end_ns):
+                continue
 
+            claim = f"{browse.last.node} told a client that {stock} has {units} units of item {item}"
+            why = f"{claim}, but this was not true at any time in the last {expiry_s:g} s."
+            drops = [event_evidence(level.event, "had fewer units") for level in levels if level.event.left < units]
+            finding = violated(why, operation_evidence(browse.last, claim), *drops[:1], answers=len(answers))
 
-def _first_drop_below(units: int, levels: list[StockLevel]) -> list[Evidence]:
-    """Cite the moment at which a stock first had fewer units, if it ever had."""
-    for level in levels:
-        if level.event.left < units:
-            return [event_evidence(level.event, "had fewer units")]
-    return []
+            # On a busy machine, the runner records events late, so the true level may have changed at another time.
+            # The finding is certain only if it also holds in an interval that is wider by the measured delays.
+            margin_ns = time_lost_ns(recording, start_ns, end_ns)
+            if not had_level(levels, units, start_ns - margin_ns, end_ns + margin_ns):
+                yield finding
+                return
+            yield suspected_on_busy_machine(finding, recording)

@@ -1,0 +1,112 @@
+"""The check `reconciles-exactly`, for a system that repairs its own records.
+
+A *reconciler* compares the records of the nodes, and repairs each *discrepancy*, such as a credit that is missing.
+`reconciles-exactly` requires that it finds all damage, invents none, and repairs each once. The check knows which
+discrepancies are real, because they have only two causes:
+
+- A fault damaged a record on purpose. The reconciler must report this.
+- The message broker lost a message that it had acknowledged. The reconciler may report this.
+
+A report of anything else is a violation, since its repair would move money that was never missing. Damage without a
+report is overdue. If a crash erased a disk, the check no longer knows which records are damaged, so neither kind of
+finding fails it.
+"""
+
+from typing import NamedTuple
+
+from chaosctl.analysis.checks.check import untested_if_disk_lost
+from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported
+from chaosctl.analysis.history.deliveries import (
+    acknowledged_messages,
+)
+from chaosctl.analysis.history.event_types.transactions import (
+    Damaged,
+    DiscrepancyEvent,
+    DiscrepancyFound,
+    Repaired,
+)
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.transactions import settled_by_ns
+from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
+from chaosctl.analysis.verdict.machine import time_lost_ns
+from chaosctl.analysis.verdict.result import CheckResult, overdue, passed, violated
+
+
+class ReconcilesExactly:
+    """The reconciler reports exactly the damage that was done, and repairs it once."""
+
+    needs = (Reported("committed"), CompleteRun())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        injected = _first_events(recording, Damaged)
+        reported = _first_events(recording, DiscrepancyFound)
+        real = injected.keys() | _lost_by_broker(recording)
+        cutoff_ns = settled_by_ns(recording)  # The reconciler may not have had time to find later damage.
+        missed = [event for key, event in injected.items() if key not in reported and event.time <= cutoff_ns]
+        invented = [event for key, event in reported.items() if key not in real]
+        counts = {"injected": len(injected), "found": len(reported), "missed": len(missed), "false": len(invented)}
+
+        if repair := _find_second_repair(recording):
+            evidence = event_evidence(repair, f"repaired {repair.subject}")
+            return violated(f"{repair.subject} was repaired twice.", evidence, **counts)
+        if invented:
+            certain = [event for event in invented if not _was_held_up_in_broker(recording, event)]
+            event = (certain or invented)[0]
+            report = f"reported {event.subject}"
+            why = f"{event.node} {report}, but there was no error."
+            finding = violated(why, event_evidence(event, report), **counts)
+            finding = untested_if_disk_lost(recording, finding)
+            return finding if certain else suspected_on_busy_machine(finding, recording)
+        if missed:
+            why = f"No node reported {missed[0].subject}."
+            evidence = event_evidence(missed[0], f"was damaged: {missed[0].subject}")
+            finding = overdue(why, evidence, since_ns=missed[0].time, waits_for=recording.info.nodes, **counts)
+            return untested_if_disk_lost(recording, finding)
+
+        if injected:
+            return passed("Nodes reported every injected error, and no other.", **counts)
+        if reported:
+            return passed("Nodes reported every message that the broker lost.", **counts)
+        return passed("There was no error, and none was reported.", **counts)
+
+
+class _Discrepancy(NamedTuple):
+    """One error in the records: the ID of the transfer, and what is wrong with it, such as "missing"."""
+
+    gid: str
+    kind: str
+
+
+def _first_events(recording: Recording, event_type: type[DiscrepancyEvent]) -> dict[_Discrepancy, DiscrepancyEvent]:
+    """Return the first event of this type about each discrepancy."""
+    first_events: dict[_Discrepancy, DiscrepancyEvent] = {}
+    for event in events_of(recording, event_type):
+        first_events.setdefault(_Discrepancy(event.gid, event.kind), event)
+    return first_events
+
+
+def _lost_by_broker(recording: Recording) -> set[_Discrepancy]:
+    """Return the discrepancies that no fault injected: messages that were acknowledged but never delivered."""
+    names = (message.name for message in acknowledged_messages(recording) if message.finished_ns is None)
+    # The first message of the transfer "c1-7" is named "c1-7". If it is sent again, it is named "c1-7/again1".
+    return {_Discrepancy(name.partition("/again")[0], "missing") for name in names}
+
+
+def _was_held_up_in_broker(recording: Recording, report: DiscrepancyEvent) -> bool:
+    """Return whether a busy machine delayed the reported message. A reconciler takes a late one for missing."""
+    return report.kind == "missing" and any(
+        time_lost_ns(recording, message.acknowledgement.time, report.time)
+        for message in acknowledged_messages(recording)
+        if message.name == report.gid
+    )
+
+
+def _find_second_repair(recording: Recording) -> Repaired | None:
+    repaired: set[str] = set()
+    for event in events_of(recording, Repaired):
+        if event.subject in repaired:
+            return event
+        repaired.add(event.subject)
+    return None
