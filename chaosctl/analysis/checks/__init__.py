@@ -40,7 +40,7 @@ CHECKS: dict[str, str] = {
     # Money and goods, and the messages that move them.
     "conservation": "chaosctl.analysis.checks.transactions.conservation:Conservation",
     "local-conservation": "chaosctl.analysis.checks.transactions.local_conservation:LocalConservation",
-    "no-overdraft": "chaosctl.analysis.checks.transactions.conservation:NoOverdraft",
+    "no-overdraft": "chaosctl.analysis.checks.transactions.local_conservation:NoOverdraft",
     "ack-truth": "chaosctl.analysis.checks.transactions.ack_truth:AckTruth",
     "refusals-justified": "chaosctl.analysis.checks.transactions.refusals:RefusalsJustified",
     "eventual-atomicity": "chaosctl.analysis.checks.transactions.transfers:EventualAtomicity",
@@ -107,7 +107,7 @@ CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
         "nothing-reserved": "chaosctl.analysis.checks.transactions.atomic_commit:NothingReserved",
     },
     "outbox": {
-        "reconciles-exactly": "chaosctl.analysis.checks.transactions.messaging:ReconcilesExactly",
+        "reconciles-exactly": "chaosctl.analysis.checks.transactions.reconciliation:ReconcilesExactly",
     },
     "eventual": {
         "convergence": "chaosctl.analysis.checks.consistency.replicas:Convergence",
