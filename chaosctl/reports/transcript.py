@@ -20,7 +20,7 @@ from heapq import merge
 from itertools import groupby
 from operator import attrgetter
 from textwrap import wrap
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -74,6 +74,14 @@ def rows_in_order(recording: Recording) -> Iterator[Row]:
     rows: Iterator[Row] = merge(*logs, key=attrgetter("time"))
     for _, simultaneous in groupby(rows, key=attrgetter("time")):
         yield from _in_causal_order(simultaneous)
+
+
+def body_of(row: MessageRow) -> dict[str, Any]:
+    """Return the fields of a message, if it has any. Reading a log does not validate them, so they may be damaged."""
+    try:
+        return msgspec.json.decode(bytes(row.body).decode(errors="replace"), type=dict[str, Any])
+    except (msgspec.DecodeError, RecursionError):
+        return {}
 
 
 def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
@@ -210,8 +218,7 @@ def _body_text(row: MessageRow) -> str:
     """Return the fields of a message. Of the traffic between services, only the IDs of requests are known."""
     if not bytes(row.body):
         return printable(", ".join(row.ids), MAX_VALUE_CHARS)
-    body = msgspec.json.decode(bytes(row.body).decode(errors="replace"))  # A node may send bytes that are no UTF-8.
-    return _fields_text({key: value for key, value in body.items() if key not in _ENVELOPE_FIELDS})
+    return _fields_text({key: value for key, value in body_of(row).items() if key not in _ENVELOPE_FIELDS})
 
 
 def _fields_text(fields: Mapping[str, object]) -> str:

@@ -1,10 +1,15 @@
-"""The layout of a sequence diagram in SVG units. templates/sequence.html.j2 draws it, and page.js steps through it."""
+"""The layout of a sequence diagram in SVG units. templates/sequence.html.j2 draws it, and page.js steps through it.
 
+Each lifeline runs down the middle of a column, and all columns are equally wide. Rows have a fixed height, so this
+module computes only x coordinates.
+"""
+
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.sequence.diagram import Arrow, Diagram, Note, Row
+from chaosctl.reports.sequence.diagram import Diagram, Note, Row
 from chaosctl.support.text import printable, shorten
 
 WIDTH = 1000
@@ -12,7 +17,13 @@ LEFT = 64
 """Times are to the left of this."""
 
 MAX_SPACING = 260
+MAX_HEADING_WIDTH = 190
 CHAR_WIDTH = 8
+HEADING_CHAR_WIDTH = 6
+
+# From a lifeline to the words of an arrow, and to those of a note.
+ARROW_GAP = 10
+NOTE_GAP = 14
 
 
 class Heading(NamedTuple):
@@ -31,6 +42,14 @@ class Words(NamedTuple):
     anchor: Literal["start", "end"]
 
 
+class Head(NamedTuple):
+    """Where an arrow reaches the lifeline at `x`. `direction` is 1 if it points right, and -1 if left."""
+
+    x: int
+    direction: int
+    is_lost: bool
+
+
 @dataclass(frozen=True)
 class DrawnRow:
     """A row. An arrow has `senders` and `heads`, and a note has `marks`."""
@@ -39,10 +58,9 @@ class DrawnRow:
     classes: str
     time: str
     words: Words
-    senders: list[int]
-    heads: list[tuple[int, int, bool]]
-    """For each arrowhead: the x of its lifeline, 1 if it points right or else -1, and whether the message was lost."""
-    marks: list[int]
+    senders: Sequence[int] = ()
+    heads: Sequence[Head] = ()
+    marks: Sequence[int] = ()
 
 
 @dataclass(frozen=True)
@@ -62,53 +80,62 @@ def draw(diagram: Diagram | None) -> Drawing | None:
         return None
     spacing = min(MAX_SPACING, (WIDTH - LEFT) // len(diagram.lifelines))
     x_by_name = {name: LEFT + spacing * number + spacing // 2 for number, (name, _) in enumerate(diagram.lifelines)}
-    room = max(4, spacing // 6 - 2)
+    room = max(4, spacing // HEADING_CHAR_WIDTH - 2)
+    headings = [
+        Heading(x_by_name[name], printable(name.strip(), room), printable(", ".join(roles), room))
+        for name, roles in diagram.lifelines
+    ]
     return Drawing(
-        headings=[
-            Heading(x_by_name[name], printable(name.strip(), room), printable(", ".join(roles), room))
-            for name, roles in diagram.lifelines
-        ],
-        heading_width=min(spacing - 8, 190),
-        rows=[
-            _draw_arrow(row, row.step, x_by_name)
-            if isinstance(row.step, Arrow)
-            else _draw_note(row, row.step, x_by_name)
-            for row in diagram.rows()
-        ],
-        wall_x=LEFT + spacing * diagram.wall[0] if diagram.wall else 0,
+        headings=headings,
+        heading_width=min(spacing - CHAR_WIDTH, MAX_HEADING_WIDTH),
+        rows=[_draw_row(row, x_by_name) for row in diagram.rows()],
+        wall_x=LEFT + spacing * diagram.wall.position if diagram.wall else 0,
         caption=diagram.caption,
     )
 
 
-def _draw_arrow(row: Row, arrow: Arrow, x_by_name: dict[str, int]) -> DrawnRow:
-    senders = [x_by_name[name] for name in arrow.senders]
-    heads = [
-        (x_by_name[name], direction, name in arrow.lost)
-        for name in arrow.receivers
-        for direction in (1, -1)
-        if any((x_by_name[name] - sender) * direction > 0 for sender in senders)
-    ]
-    # The label stands where the reader's eye starts: at the sender, on the side to which the arrow goes.
-    goes_right = any(direction > 0 for _, direction, _ in heads)
-    words = (
-        _words(arrow.text, min(senders) + 10, "start") if goes_right else _words(arrow.text, max(senders) - 10, "end")
-    )
-    is_lost = len(arrow.lost) == len(arrow.receivers)
-    classes = "arrow" + " answer" * arrow.is_answer + " marked" * arrow.is_marked + " lost" * is_lost
-    return DrawnRow(row, classes, time_text(arrow.time_ns), words, senders, heads, marks=[])
+def _draw_row(row: Row, x_by_name: dict[str, int]) -> DrawnRow:
+    step = row.step
+    time = "" if row.is_gap else time_text(step.time_ns)
+    if isinstance(step, Note):
+        marks = sorted(x_by_name[name] for name in step.lifelines)
+        classes = _classes(f"note is-{step.kind}", across=not marks, evidence=step.is_evidence)
+        return DrawnRow(row, classes, time, _note_words(step.text, marks), marks=marks)
+
+    senders = [x_by_name[name] for name in step.senders]
+    heads = []
+    for name in step.receivers:
+        x = x_by_name[name]
+        if min(senders) < x:
+            heads.append(Head(x, 1, name in step.lost))
+        if max(senders) > x:
+            heads.append(Head(x, -1, name in step.lost))
+    classes = _classes("arrow", answer=step.is_answer, marked=step.is_marked, lost=step.is_lost_to_all)
+    return DrawnRow(row, classes, time, _arrow_words(step.text, senders, heads), senders, heads)
 
 
-def _draw_note(row: Row, note: Note, x_by_name: dict[str, int]) -> DrawnRow:
-    marks = sorted(x_by_name[name] for name in note.lifelines)
+def _classes(always: str, **optional: bool) -> str:
+    """Return CSS classes: those of `always`, and the name of each argument that is true."""
+    return " ".join([always, *(name for name, applies in optional.items() if applies)])
+
+
+def _arrow_words(text: str, senders: Sequence[int], heads: Sequence[Head]) -> Words:
+    """Place a label where the reader's eye starts: at the sender, on the side to which the arrow goes."""
+    if any(head.direction > 0 for head in heads):
+        return _words(text, min(senders) + ARROW_GAP, "start")
+    return _words(text, max(senders) - ARROW_GAP, "end")
+
+
+def _note_words(text: str, marks: Sequence[int]) -> Words:
+    """Place words to the right of all marks, unless they do not fit there and the left has more room."""
     if not marks:
-        words = _words(note.text, LEFT + 10, "start")
-    elif CHAR_WIDTH * len(note.text) < WIDTH - marks[-1] or 2 * marks[-1] < WIDTH:
-        words = _words(note.text, marks[-1] + 14, "start")
-    else:
-        words = _words(note.text, marks[0 if CHAR_WIDTH * len(note.text) < marks[0] - LEFT else -1] - 14, "end")
-    time = "" if note.kind == "gap" else time_text(note.time_ns)
-    classes = f"note is-{note.kind}" + " across" * (not marks) + " evidence" * note.is_evidence
-    return DrawnRow(row, classes, time, words, senders=[], heads=[], marks=marks)
+        return _words(text, LEFT + ARROW_GAP, "start")
+    first, last = marks[0], marks[-1]
+    width = CHAR_WIDTH * len(text)
+    if width < WIDTH - last or last < WIDTH - last:
+        return _words(text, last + NOTE_GAP, "start")
+    fits_before_all = width < first - LEFT
+    return _words(text, (first if fits_before_all else last) - NOTE_GAP, "end")
 
 
 def _words(text: str, x: int, anchor: Literal["start", "end"]) -> Words:

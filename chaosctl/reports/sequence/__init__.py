@@ -7,7 +7,8 @@
     0.203 s  │           │◄─vote yes───┤
     0.204 s  │           ✗ crash       │
 
-`scene` chooses the part of a run on nodes, and `nodes` turns it into steps. For an application, `request` does both.
+`scene` chooses the part of a run on nodes, with the help of `threads`. `nodes` and `words` turn it into steps: arrows
+and notes. For an application, `request` does all that.
 `diagram` reduces the steps to a few rows, and `text` and `html.sequence` draw these.
 """
 

@@ -8,10 +8,10 @@ least important rows, and marks where they were.
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import cached_property
-from itertools import accumulate, groupby, pairwise
+from itertools import accumulate, pairwise
 from typing import Literal, NamedTuple
 
 from chaosctl.analysis.history.leadership import LeaderTerm
@@ -20,6 +20,9 @@ from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_MS
 
 ROWS = 25
+
+MIN_OTHER_ROWS = 4
+"""Besides the rows of `Rank.TURN` and above."""
 
 MAX_JOINED_NS = 20 * NS_PER_MS
 """Steps that are further apart do not share a row, which has only one time."""
@@ -65,6 +68,8 @@ class Arrow:
     is_marked: bool = False
     """Whether a fault hit it, or it is the evidence of a failure."""
     is_answer: bool = False
+    is_of_request: bool = False
+    """Whether it shows a client's request on its way. Requests may race, so their arrows keep their order."""
     times: int = 1
     """How often it was sent. `time_ns` is the first time."""
     rank: Rank = Rank.STEP
@@ -74,6 +79,10 @@ class Arrow:
     @property
     def lifelines(self) -> tuple[str, ...]:
         return self.senders + self.receivers
+
+    @property
+    def is_lost_to_all(self) -> bool:
+        return len(self.lost) == len(self.receivers)
 
     @property
     def text(self) -> str:
@@ -121,6 +130,19 @@ class Row(NamedTuple):
     is_split: bool
     """Whether the partition at `Diagram.wall` is in force."""
 
+    @property
+    def is_gap(self) -> bool:
+        """Whether it only marks where rows are left out."""
+        return isinstance(self.step, Note) and self.step.kind == "gap"
+
+
+class Wall(NamedTuple):
+    """A partition into two sides, drawn between their lifelines."""
+
+    position: int
+    """That of the first lifeline on the far side."""
+    partition: FaultPeriod
+
 
 @dataclass(frozen=True)
 class Diagram:
@@ -132,58 +154,56 @@ class Diagram:
     caption: str
     """Says what the diagram never shows."""
     faults: Sequence[FaultPeriod] = ()
-    terms: Sequence[LeaderTerm] = field(default_factory=list)
-    wall: tuple[int, FaultPeriod] | None = None
-    """A partition with two sides, and the position of the first lifeline on its second side."""
+    terms: Sequence[LeaderTerm] = ()
+    wall: Wall | None = None
 
     def rows(self, limit: int = ROWS) -> list[Row]:
         """Return at most `limit` rows."""
         steps = self._joined_steps
         kept = _most_important(steps, limit)
-        last_notes: dict[str, Note] = {}
-        rows = []
-        for is_kept, group in groupby(range(len(steps)), key=kept.__contains__):
-            positions = list(group)
-            for position in positions:
-                step = steps[position]
-                if isinstance(step, Note):
-                    last_notes |= dict.fromkeys(step.lifelines, step)
-                if is_kept:
-                    rows.append(self._row(step, _moment_ns(steps, position), last_notes))
-            count = 0 if is_kept else sum(isinstance(steps[position], Arrow) for position in positions)
-            if count and rows and positions[-1] < len(steps) - 1:
-                gap = Note(time_ns=step.time_ns, text=f"{count} more {plural(count, 'arrow')}", kind="gap")
-                rows.append(self._row(gap, _moment_ns(steps, positions[-1]), last_notes))
+        last_notes: dict[str, Note] = {}  # By lifeline. A note that is left out still changes the state.
+        hidden_arrows = 0
+        rows: list[Row] = []
+        for position, step in enumerate(steps):
+            if isinstance(step, Note):
+                last_notes |= dict.fromkeys(step.lifelines, step)
+            if position in kept:
+                rows.append(self._row(step, _moment_ns(steps, position), last_notes))
+                hidden_arrows = 0
+                continue
+            hidden_arrows += isinstance(step, Arrow)
+            if hidden_arrows and rows and position + 1 in kept:  # Only a gap between two rows is marked.
+                text = f"{hidden_arrows} more {plural(hidden_arrows, 'arrow')}"
+                gap = Note(time_ns=step.time_ns, text=text, kind="gap")
+                rows.append(self._row(gap, _moment_ns(steps, position), last_notes))
         return rows
 
     @property
     def min_rows(self) -> int:
         """How many rows it takes to show the turns and the essential steps, with a few steps between them."""
-        return sum(step.rank <= Rank.TURN for step in self._joined_steps) + 4
+        return sum(step.rank <= Rank.TURN for step in self._joined_steps) + MIN_OTHER_ROWS
 
     @cached_property
     def _joined_steps(self) -> list[Step]:
-        # The logs put faults last in their instant. But nodes react to a restart or to an operator only afterwards.
-        return _rank_repeats(_join(sorted(map(self._after_restart, self.steps), key=_order)))
+        steps = sorted(map(self._after_restart, self.steps), key=_causal_order)
+        return _rank_repeats(_count_retries(_join(steps)))
 
     def _after_restart(self, step: Step) -> Step:
         """Draw a message where it arrived, if its receiver was still down when it was sent."""
-        if (
-            isinstance(step, Arrow)
-            and not step.lost
-            and self._state(step.receivers[0], step.time_ns, None).status == "down"
-        ):
+        if isinstance(step, Arrow) and not step.lost and "crash" in self._faults_at(step.receivers[0], step.time_ns):
             return replace(step, time_ns=max(step.time_ns, step.arrived_ns))
         return step
 
+    def _faults_at(self, node: str, time_ns: int) -> set[str]:
+        """Return the kinds of the faults that hold a node at this time."""
+        return {fault.row.kind for fault in self.faults if _is_active(fault, time_ns) and node in fault.row.targets}
+
     def _row(self, step: Step, time_ns: int, last_notes: dict[str, Note]) -> Row:
         states = tuple(self._state(name, time_ns, last_notes.get(name)) for name, _ in self.lifelines)
-        is_split = self.wall is not None and self.wall[1].start_ns <= time_ns < self.wall[1].end_ns
-        return Row(step, states, is_split)
+        return Row(step, states, is_split=self.wall is not None and _is_active(self.wall.partition, time_ns))
 
     def _state(self, node: str, time_ns: int, last: Note | None) -> State:
-        active = [fault.row for fault in self.faults if fault.start_ns <= time_ns < fault.end_ns]
-        kinds = {fault.kind for fault in active if node in fault.targets}
+        kinds = self._faults_at(node, time_ns)
         if "crash" in kinds:
             return State("down", "down")
         if "pause" in kinds:
@@ -197,12 +217,17 @@ class Diagram:
         return State("running", last_note)
 
 
-def _order(step: Step) -> tuple[int, bool]:
+def _is_active(fault: FaultPeriod, time_ns: int) -> bool:
+    return fault.start_ns <= time_ns < fault.end_ns
+
+
+def _causal_order(step: Step) -> tuple[int, bool]:
+    # The logs put faults last in their instant. But nodes react to a restart or to an operator only afterwards.
     is_cause = isinstance(step, Note) and (step.kind == "recovery" or (step.kind == "fault" and not step.lifelines))
     return step.time_ns, not is_cause
 
 
-def _is_turn(step: Step) -> bool:
+def _changes_situation(step: Step) -> bool:
     """Return whether a step changes the situation, as a fault or a new leader does."""
     return isinstance(step, Note) and step.kind != "event"
 
@@ -210,7 +235,9 @@ def _is_turn(step: Step) -> bool:
 def _moment_ns(steps: Sequence[Step], position: int) -> int:
     """Return the time at which to look up the states of a row. A fault later in the same instant is still to come."""
     step = steps[position]
-    for later in () if _is_turn(step) else steps[position + 1 : position + MAX_LOOKBACK]:
+    if _changes_situation(step):
+        return step.time_ns
+    for later in steps[position + 1 : position + MAX_LOOKBACK]:
         if later.time_ns == step.time_ns and isinstance(later, Note) and later.kind not in ("event", "recovery"):
             return step.time_ns - 1
     return step.time_ns
@@ -220,24 +247,29 @@ def _moment_ns(steps: Sequence[Step], position: int) -> int:
 
 
 def _join(steps: Iterable[Step]) -> list[Step]:
+    """Make one row of a message to several nodes, of their equal answers, and of their equal events."""
     rows: list[Step] = []
     for step in steps:
         if not _join_earlier_row(rows, step):
             rows.append(step)
+    return rows
 
-    # Retries are counted afterwards, so that a message to several nodes is repeated as a whole.
+
+def _count_retries(rows: Iterable[Step]) -> list[Step]:
+    """Count equal arrows in the first of them. The rows are joined, so a message to several nodes counts as one."""
     counted: list[Step] = []
-    first_positions: dict[object, tuple[int, Arrow]] = {}
+    first_positions: dict[object, int] = {}
     for row in rows:
-        if _is_turn(row):
+        if _changes_situation(row):
             first_positions.clear()
-        if isinstance(row, Arrow) and row.topic:
+        if isinstance(row, Arrow) and not row.is_of_request:
             key = frozenset(row.senders), frozenset(row.receivers), row.lost, row.text
-            position, first = first_positions.setdefault(key, (len(counted), row))
-            # A message that arrives may change something, so only a whole series of those counts as one row.
-            if first is not row and (row.lost or position == len(counted) - 1):
-                counted[position] = first = replace(first, times=first.times + 1)
-                first_positions[key] = position, first
+            position = first_positions.setdefault(key, len(counted))
+            # A message that arrives may change something, so only an unbroken series of those counts as one row.
+            if position < len(counted) and (row.lost or position == len(counted) - 1):
+                first = counted[position]
+                assert isinstance(first, Arrow), "only the positions of arrows are noted"
+                counted[position] = replace(first, times=first.times + 1)
                 continue
         counted.append(row)
     return counted
@@ -256,7 +288,7 @@ def _join_earlier_row(rows: list[Step], step: Step) -> bool:
         actors = step.senders if isinstance(step, Arrow) else step.lifelines
         is_under_way = isinstance(row, Arrow) and row.arrived_ns > step.time_ns
         concerned = row.senders if isinstance(row, Arrow) and is_under_way else row.lifelines
-        if _is_turn(row) or not actors or set(actors).intersection(concerned):
+        if _changes_situation(row) or not actors or set(actors).intersection(concerned):
             return False
     return False
 
@@ -286,8 +318,8 @@ def _joined_notes(row: Note, step: Note) -> Note | None:
 def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
     if (row.label, row.remark) != (step.label, step.remark):
         return None
-    if not row.topic and row.senders != step.senders:
-        return None  # The arrows of a request have no topic. If two requests race, the diagram must keep their order.
+    if row.is_of_request and row.senders != step.senders:
+        return None
     row = replace(row, rank=min(row.rank, step.rank))
     if row.senders == step.senders and step.receivers[0] not in row.receivers:
         return replace(row, receivers=row.receivers + step.receivers, lost=row.lost | step.lost)
@@ -304,7 +336,7 @@ def _rank_repeats(steps: Sequence[Step]) -> list[Step]:
     counts: Counter[tuple[str, bool]] = Counter()
     ranked = []
     for step in steps:
-        key = step.topic, isinstance(step, Arrow) and len(step.lost) == len(step.receivers)
+        key = step.topic, isinstance(step, Arrow) and step.is_lost_to_all
         counts[key] += 1
         is_repeat = step.topic and counts[key] > MAX_ALIKE.get(step.rank, len(steps))
         ranked.append(replace(step, rank=Rank.REPEAT) if is_repeat else step)

@@ -1,4 +1,10 @@
-"""The sequence diagram of one request to an application. A service has one lifeline, for all its replicas."""
+"""The sequence diagram of one request to an application. A service has one lifeline, for all its replicas.
+
+A `RequestFlow` has the messages of the request (its hops) and the faults between them. Each gets a row. But consecutive
+reads on one link are *folded* into one arrow, and so are writes if the diagram would be too long:
+
+    api ─ SELECT orders, SELECT items ─► db
+"""
 
 from collections import Counter
 from functools import partial
@@ -21,25 +27,25 @@ FAULT_REMARKS = {"reset": "connection reset", "delay": "delayed", "partition": "
 
 def diagram_of_request(flow: RequestFlow) -> Diagram:
     """Return the diagram of a request's messages, and of the faults that they met."""
+    shown = [step for step in flow.steps if not _is_left_out(step)]
     steps: list[Step] = []
-    shown = [
-        step
-        for step in flow.steps
-        if isinstance(step, FaultPeriod) or not (step.is_routine or step.sender == step.receiver)
-    ]
     for link, group in groupby(shown, key=partial(_foldable_link, folds_writes=len(shown) > ROWS)):
         if link:
             steps.append(_folded([hop for hop in group if isinstance(hop, Hop)]))
-            continue
-        for step in group:
-            if isinstance(step, FaultPeriod):
-                text = describe_with_times(step, all_nodes=(), run_end_ns=END_OF_TIME)
-                steps.append(Note(time_ns=step.start_ns, text=text, kind="fault", rank=Rank.ESSENTIAL))
-            else:
-                steps.append(_arrow(step))
+        else:
+            steps += [_arrow(step) if isinstance(step, Hop) else _fault_note(step) for step in group]
     services = dict.fromkeys(name for step in steps for name in step.lifelines)
     caption = printable(f"Request {flow.id}. Routine answers and other requests are left out.")
     return Diagram([Lifeline(service) for service in services], steps, caption)
+
+
+def _is_left_out(step: Hop | FaultPeriod) -> bool:
+    return isinstance(step, Hop) and (step.is_routine or step.sender == step.receiver)
+
+
+def _fault_note(fault: FaultPeriod) -> Note:
+    text = describe_with_times(fault, all_nodes=(), run_end_ns=END_OF_TIME)
+    return Note(time_ns=fault.start_ns, text=text, kind="fault", rank=Rank.ESSENTIAL)
 
 
 def _foldable_link(step: Hop | FaultPeriod, *, folds_writes: bool) -> tuple[str, str] | None:
@@ -60,20 +66,32 @@ def _folded(hops: list[Hop]) -> Arrow:
 
 
 def _arrow(hop: Hop) -> Arrow:
-    remark = "again" if hop.is_repeated else ""
-    if hop.fault is not None:
-        kind = hop.fault.kind
-        remark = f"{name_nodes(hop.fault.targets)} crashed" if kind == "crash" else FAULT_REMARKS.get(kind, kind)
-        remark = "held" if "race" in hop.fault.details else remark
-    is_turn = hop.is_clue or CLIENT in (hop.sender, hop.receiver)
     return Arrow(
         time_ns=hop.start_ns,
         senders=(hop.sender,),
         receivers=(hop.receiver,),
         label=printable(hop.label, MAX_LABEL_CHARS),
         lost=frozenset([hop.receiver] if hop.is_lost else []),
-        remark=printable(remark),
+        remark=printable(_remark(hop)),
         is_marked=hop.fault is not None,
         is_answer=hop.is_answer,
-        rank=Rank.ESSENTIAL if hop.fault else Rank.TURN if is_turn else Rank.CLUE if hop.commits else Rank.STEP,
+        is_of_request=True,
+        rank=_rank(hop),
     )
+
+
+def _remark(hop: Hop) -> str:
+    if hop.fault is None:
+        return "again" if hop.is_repeated else ""
+    if "race" in hop.fault.details:
+        return "held"
+    kind = hop.fault.kind
+    return f"{name_nodes(hop.fault.targets)} crashed" if kind == "crash" else FAULT_REMARKS.get(kind, kind)
+
+
+def _rank(hop: Hop) -> Rank:
+    if hop.fault:
+        return Rank.ESSENTIAL
+    if hop.is_clue or CLIENT in (hop.sender, hop.receiver):
+        return Rank.TURN
+    return Rank.CLUE if hop.commits else Rank.STEP

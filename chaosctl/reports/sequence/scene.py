@@ -7,21 +7,23 @@ fault hit, those of the evidence, and the first that was served again.
 A *thread* is an operation with all that it caused, and the *background* is what nodes did on their own (threads.py).
 """
 
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.reports.sequence.faults import MAX_TRIGGER_NS
-from chaosctl.reports.sequence.threads import Emitted, Entry, Sent, entries_between
+from chaosctl.reports.sequence.threads import Emitted, Entry, Sent, Thread, entries_between
 from chaosctl.support.units import NS_PER_MS
 
+# A scene shows only this many of each.
 MAX_FINDINGS = 4
-
 MAX_FAULTS = 5
+MAX_LEADER_CHANGES = 6
 
 MAX_SCRIPTED_CALLS = 6
 """A run with no more operations than this is shown with all of them."""
@@ -33,9 +35,24 @@ MAX_OVERDUE_NS = 50 * NS_PER_MS
 """An operation that was due even earlier before a fault has failed for another reason."""
 
 
-@dataclass
+MAX_TRIGGER_NS = 5 * NS_PER_MS
+"""An event so close to the start of a fault has triggered it, or is the reaction to it."""
+
+
+@dataclass(frozen=True)
+class Cited:
+    """What the evidence of a failed check cites, by index or ID. It is empty if no check failed."""
+
+    calls: frozenset[int] = frozenset()
+    events: frozenset[str] = frozenset()
+    messages: frozenset[int] = frozenset()
+    last_ns: int = 0
+    """The time of the last evidence."""
+
+
+@dataclass(frozen=True)
 class Scene:
-    """The part of a run that a diagram shows."""
+    """The part of a run that a diagram shows. The fields after `evidence` need the logs: see `choose_scene`."""
 
     start_ns: int
     end_ns: int
@@ -43,18 +60,42 @@ class Scene:
     faults: list[FaultPeriod]
     calls: dict[int, Call] = field(default_factory=dict)
     """The operations to follow, by the index of their invocation."""
-    evidence_calls: set[int] = field(default_factory=set)
-    evidence_events: set[str] = field(default_factory=set)
-    evidence_messages: set[int] = field(default_factory=set)
-    last_ns: int = 0
-    """The time of the last evidence."""
-    threads: set[int] = field(default_factory=set)
-    """The threads whose messages and events are shown."""
+    evidence: Cited = Cited()
     entries: Sequence[Entry] = ()
     """All that the logs have in and around the scene."""
+    threads: frozenset[int] = frozenset()
+    """The threads whose messages and events are shown."""
+    leadership_messages: frozenset[int] = frozenset()
+    """The messages by which a node won or lost the lead. These matter even if they are periodic."""
 
-    def follow(self, calls: Iterable[Call]) -> None:
-        self.calls |= {call.invoked.index: call for call in calls}
+    @cached_property
+    def messages(self) -> list[Sent]:
+        return [entry for entry in self.entries if isinstance(entry, Sent)]
+
+    @cached_property
+    def events(self) -> list[Emitted]:
+        return [entry for entry in self.entries if isinstance(entry, Emitted)]
+
+    def following(self, calls: Iterable[Call]) -> "Scene":
+        """Return a scene that follows these operations too."""
+        return replace(self, calls=self.calls | _by_index(calls))
+
+    def spans(self, time_ns: int) -> bool:
+        return self.start_ns <= time_ns <= self.end_ns
+
+    def includes(self, name: str, time_ns: int, thread: Thread) -> bool:
+        """Return whether a message or event of this name belongs to a followed thread, or to the background."""
+        if thread is not None:
+            return thread in self.threads
+        return self.spans(time_ns) and name not in self._names_per_operation
+
+    @cached_property
+    def _names_per_operation(self) -> set[str]:
+        """The messages and events that many operations cause. In the background, one is late work for one of them."""
+        named_threads = {(message.row.type, message.thread) for message in self.messages}
+        named_threads |= {(event.row.event, event.thread) for event in self.events}
+        thread_counts = Counter(name for name, _ in named_threads)
+        return {name for name, count in thread_counts.items() if count > 2 * MAX_SCRIPTED_CALLS}
 
 
 def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
@@ -63,23 +104,34 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     workload = workload_calls(recording)
     is_short = len(workload) <= MAX_SCRIPTED_CALLS
     if is_short:
-        scene.follow(workload)
-        scene.start_ns = 0
-    first_ns = min([scene.start_ns, *(call.invoked.time for call in scene.calls.values())])
-    last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.last_ns, *(call.ended_ns for call in scene.calls.values())])
-    entries = entries_between(recording, first_ns - MARGIN_NS, last_ns)
+        scene = replace(scene.following(workload), start_ns=0)
 
-    hit = _hit_thread(entries, scene) if scene.faults else _thread_with_a_loss(entries, workload)
-    if hit and not failed and not is_short:
-        scene.calls.clear()  # The operation that was hit replaces the ordinary one that a run without faults shows.
-    threads = {*hit, *_evidence_threads(entries, scene)}
-    scene.follow(call for call in workload if call.invoked.index in threads)
-    if scene.faults and not hit:
-        scene.follow(_calls_of_outage(recording, scene))
+    calls = scene.calls.values()
+    first_ns = min([scene.start_ns, *(call.invoked.time for call in calls)])
+    last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.evidence.last_ns, *(call.ended_ns for call in calls)])
+    scene = replace(scene, entries=entries_between(recording, first_ns - MARGIN_NS, last_ns))
+
+    threads = set(_evidence_threads(scene))
+    hit = _hit_thread(scene) if scene.faults else _thread_with_a_loss(scene, workload)
+    if hit is not None:
+        threads.add(hit)
+        if not failed and not is_short:  # It replaces the ordinary operation that a run without faults shows.
+            scene = replace(scene, calls={})
+    scene = scene.following(call for call in workload if call.invoked.index in threads)
+    if scene.faults and hit is None:
+        scene = scene.following(_calls_of_outage(recording, scene))
     # How a node answered a final read does not explain what it answered.
     threads.update(index for index, call in scene.calls.items() if not call.invoked.final)
 
-    return replace(scene, entries=entries, threads=threads)
+    leadership_messages = frozenset(message.row.id for message in _causes_of_leader_changes(recording, scene))
+    return replace(scene, threads=frozenset(threads), leadership_messages=leadership_messages)
+
+
+def _by_index(calls: Iterable[Call]) -> dict[int, Call]:
+    return {call.invoked.index: call for call in calls}
+
+
+# Its time, faults and evidence.
 
 
 def _scene_of_first_fault(recording: Recording) -> Scene:
@@ -91,7 +143,7 @@ def _scene_of_first_fault(recording: Recording) -> Scene:
         first_served = [call for call in calls if call.is_answered][:1]
         followed = calls if is_short else (first_served or calls[:1])
         end_ns = max((call.ended_ns for call in followed), default=MARGIN_NS)
-        return Scene(0, end_ns, faults, {call.invoked.index: call for call in followed})
+        return Scene(0, end_ns, faults, _by_index(followed))
 
     end_ns = max(fault.end_ns for fault in faults)
     next_start_ns = [fault.start_ns - 1 for fault in phases.faults if fault.start_ns > end_ns][:1]
@@ -114,16 +166,15 @@ def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
     ends_ns = [fault.end_ns + MARGIN_NS for fault in faults if is_seen_at_the_end]
     # A fault that is active from time 0 is a condition of the whole run, and does not begin the scene.
     starts_ns = [fault.start_ns for fault in faults if fault.start_ns > 0]
-    return Scene(
-        start_ns=min(starts_ns, default=0) if faults else first_ns,
-        end_ns=max([decisive_ns, *ends_ns]),
-        faults=faults,
-        calls={call.invoked.index: call for call in calls},
-        evidence_calls={call.invoked.index for call in calls},
-        evidence_events={event for finding in check.evidence[:MAX_FINDINGS] for event in finding.events[:2]},
-        evidence_messages={number for finding in check.evidence[:MAX_FINDINGS] for number in finding.messages[:2]},
+    findings = check.evidence[:MAX_FINDINGS]
+    evidence = Cited(
+        calls=frozenset(_by_index(calls)),
+        events=frozenset(event for finding in findings for event in finding.events[:2]),
+        messages=frozenset(number for finding in findings for number in finding.messages[:2]),
         last_ns=max(times_ns, default=0),
     )
+    start_ns = min(starts_ns, default=0) if faults else first_ns
+    return Scene(start_ns, max([decisive_ns, *ends_ns]), faults, _by_index(calls), evidence)
 
 
 def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
@@ -160,6 +211,9 @@ def _went_to_leader(recording: Recording, call: Call) -> bool:
     return any(term.start_ns <= call.invoked.time < term.end_ns for term in terms)
 
 
+# The operations to follow.
+
+
 def _calls_of_outage(recording: Recording, scene: Scene) -> list[Call]:
     """Return the first operation that the faults left unserved, and the first that shows the recovery."""
     during = [
@@ -169,42 +223,80 @@ def _calls_of_outage(recording: Recording, scene: Scene) -> list[Call]:
     takeover = next((term for term in terms_of(recording) if scene.start_ns < term.start_ns <= scene.end_ns), None)
     if takeover is not None:
         since_ns, node = takeover.start_ns, takeover.node
-    elif scene.evidence_calls or scene.evidence_events:
+    elif scene.evidence.calls or scene.evidence.events:
         return []
     else:
         since_ns, node = (unserved[0].due_ns, unserved[0].invoked.node) if unserved else (scene.start_ns, "")
     served = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
     # An operation with an argument usually changes something, and so shows more than a read.
     served = sorted(served[:20], key=lambda call: (call.invoked.node != node, call.invoked.value is None))
-    return served[:1] if scene.last_ns else unserved + served[:1]
+    return served[:1] if scene.evidence.last_ns else unserved + served[:1]
 
 
-def _hit_thread(entries: Sequence[Entry], scene: Scene) -> list[int]:
+def _hit_thread(scene: Scene) -> Thread:
     """Return the first thread that a fault aimed at, if any: by a point, a message, or an operator's command."""
-    events = [entry for entry in entries if isinstance(entry, Emitted)]
-    at_points = [event.thread for event in events if event.row.event == "point_reached"]
-    occurrences = {fault.row.occurrence for fault in scene.faults if "match" in fault.row.details}
-    on_links = [entry.thread for entry in entries if isinstance(entry, Sent) and entry.faults & occurrences]
+    at_points = [event.thread for event in scene.events if event.row.event == "point_reached"]
+    aimed = {fault.row.occurrence for fault in scene.faults if "match" in fault.row.details}
+    on_links = [message.thread for message in scene.messages if message.faults & aimed]
     commands = [fault for fault in scene.faults if fault.row.kind == "operator"]
-    commanded = [
-        event.thread
-        for event in events
-        for fault in commands
-        if "gid" in event.row.fields
-        and event.row.node in fault.row.targets
-        and 0 <= event.row.time - fault.start_ns <= MAX_TRIGGER_NS
-    ]
-    return [thread for thread in at_points + on_links + commanded if thread is not None][:1]
+    commanded = [event.thread for event in scene.events if any(_obeys(event, command) for command in commands)]
+    return next((thread for thread in at_points + on_links + commanded if thread is not None), None)
 
 
-def _thread_with_a_loss(entries: Sequence[Entry], calls: Sequence[Call]) -> list[int]:
+def _obeys(event: Emitted, command: FaultPeriod) -> bool:
+    """Return whether an event is what a node did with a transaction (`gid`) at an operator's command."""
+    row = event.row
+    is_reaction = row.node in command.row.targets and 0 <= row.time - command.start_ns <= MAX_TRIGGER_NS
+    return is_reaction and "gid" in row.fields
+
+
+def _thread_with_a_loss(scene: Scene, calls: Sequence[Call]) -> Thread:
     """Return the first operation that succeeded although the network lost one of its messages, if there is one."""
     successes = {call.invoked.index for call in calls if call.outcome == "ok"}
-    threads = [entry.thread for entry in entries if isinstance(entry, Sent) and entry.lost_because == "loss"]
-    return [thread for thread in threads if thread in successes][:1]
+    threads = (message.thread for message in scene.messages if message.lost_because == "loss")
+    return next((thread for thread in threads if thread in successes), None)
 
 
-def _evidence_threads(entries: Sequence[Entry], scene: Scene) -> list[int]:
+def _evidence_threads(scene: Scene) -> list[int]:
     """Return the first two threads that caused an event of the evidence."""
-    events = [entry for entry in entries if isinstance(entry, Emitted) and entry.row.id in scene.evidence_events]
+    events = [event for event in scene.events if event.row.id in scene.evidence.events]
     return list(dict.fromkeys(event.thread for event in events if event.thread is not None))[:2]
+
+
+# The messages that explain a change of leader.
+
+
+def _causes_of_leader_changes(recording: Recording, scene: Scene) -> Iterator[Sent]:
+    """Yield the votes by which a node won the lead, and the message with a newer term by which it lost it."""
+    info = recording.info
+    names = info.leader_event, info.stepped_down_event
+    changes = [event for event in scene.events if event.row.event in names and scene.spans(event.row.time)]
+    for change in changes[:MAX_LEADER_CHANGES]:
+        if change.row.event == info.stepped_down_event:
+            yield from _news_of_later_term(recording, change)
+        else:
+            yield from _winning_exchange(change, scene.messages, info.periodic_messages)
+
+
+def _news_of_later_term(recording: Recording, resignation: Emitted) -> Iterator[Sent]:
+    """Yield the message that made a leader step down, if there is one."""
+    row = resignation.row
+    own_terms = [term.term for term in terms_of(recording) if term.node == row.node and term.start_ns < row.time]
+    for message in resignation.received:
+        term = message.fields.get("term", message.fields.get("epoch"))
+        if isinstance(term, int) and term > max(own_terms, default=0):
+            yield message
+            return
+
+
+def _winning_exchange(victory: Emitted, messages: Sequence[Sent], periodic_types: Sequence[str]) -> Iterator[Sent]:
+    """Yield the request whose answer made a node the leader, its copies to other nodes, and all their answers."""
+    received = [message for message in victory.received if message.row.type not in periodic_types]
+    if not received:
+        return
+    decisive = (received[-1].request or received[-1]).row
+    for message in messages:
+        request = (message.request or message).row
+        is_alike = (request.process, request.type) == (decisive.process, decisive.type)
+        if is_alike and abs(request.time - decisive.time) < NS_PER_MS and message.row.type not in periodic_types:
+            yield message

@@ -1,9 +1,16 @@
 """Draws a sequence diagram with characters, for terminals and Markdown.
 
-A label stands in its arrow if it fits there, and otherwise beside it. Words cover the lifelines behind them.
+             n1                n2        n3
+             leader
+    0.200 s  ├── append ──────►│         │
+    0.201 s  ┃                 ├────────✗│ forward, slot 7
+    0.204 s  ✗ crash           │         │
+
+Each row begins as a `_Line` with only the lifelines. Its arrow or note is drawn over them, and then its words. A label
+stands in its arrow if it fits there, and otherwise beside it. Columns count from the first lifeline.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Sequence
 from itertools import pairwise, zip_longest
 from textwrap import wrap
 
@@ -14,13 +21,19 @@ from chaosctl.support.text import printable
 
 MAX_SPACING = 26
 MIN_SPACING = 4
-MAX_HEADING_ROWS = 4
+"""Columns from one lifeline to the next."""
 
 WORDS_COLUMNS = 26
 """The room to the right of the last lifeline."""
 
-LIFELINES = {"running": "│", "leader": "┃", "paused": "┊", "down": " "}
+ARROW_END_COLUMNS = 2
+"""At each end of an arrow, its label leaves room for the lifeline and the head."""
 
+MAX_ROLE_LINES = 3
+MAX_LINES_PER_ROW = 2
+
+SIGN_BY_STATUS = {"running": "│", "leader": "┃", "paused": "┊", "down": " "}
+SIGN_BY_NOTE_KIND = {"fault": "✗", "violation": "✗", "pause": "‖", "gap": "⋮"}
 TO_ASCII = str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#")
 
 
@@ -33,91 +46,119 @@ def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int = R
     if not rows or not diagram.lifelines:
         return []
     margin = max(len(time_text(row.step.time_ns)) for row in rows) + 2
-    width = max(width - margin, MIN_SPACING * len(diagram.lifelines) + WORDS_COLUMNS // 2)
-    spacing = (width - WORDS_COLUMNS) // max(1, len(diagram.lifelines) - 1)
-    spacing = max(MIN_SPACING, min(MAX_SPACING, spacing))
-    columns = {lifeline.name: spacing * position for position, lifeline in enumerate(diagram.lifelines)}
+    layout = _Layout(diagram, width - margin)
 
-    headings = [
-        [
-            printable(name, spacing - 1),
-            *wrap(printable(", ".join(roles)), spacing - 1, max_lines=MAX_HEADING_ROWS - 1, placeholder=""),
-        ]
-        for name, roles in diagram.lifelines
-    ]
-    lines = [
-        " " * margin + "".join(word.ljust(spacing) for word in row) for row in zip_longest(*headings, fillvalue="")
-    ]
+    lines = [" " * margin + heading for heading in layout.headings()]
     last_time = ""
     for row in rows:
-        canvas = _lifelines(diagram, row, spacing, width)
-        if isinstance(row.step, Arrow):
-            left, right, words = _draw_arrow(canvas, row.step, columns)
-        else:
-            left, right, words = _draw_note(canvas, row.step, columns)
-        canvases = [canvas, _lifelines(diagram, row, spacing, width)]
-        used_count = _write_beside(canvases, words, left, right)
-        time = "" if isinstance(row.step, Note) and row.step.kind == "gap" else time_text(row.step.time_ns)
-        lines.append((time if time != last_time else "").ljust(margin) + "".join(canvas))
-        lines += [" " * margin + "".join(more) for more in canvases[1:used_count]]
+        time = "" if row.is_gap else time_text(row.step.time_ns)
+        first, *others = layout.draw(row)
+        lines.append((time if time != last_time else "").ljust(margin) + first)
+        lines += [" " * margin + line for line in others]
         last_time = time
     return [(line if symbols is UNICODE else line.translate(TO_ASCII)).rstrip() for line in lines]
 
 
-def _lifelines(diagram: Diagram, row: Row, spacing: int, width: int) -> list[str]:
-    canvas = [" "] * width
-    for position, state in enumerate(row.states):
-        canvas[spacing * position] = LIFELINES[state.status]
-    if row.is_split and diagram.wall:
-        canvas[spacing * diagram.wall[0] - spacing // 2] = "╏"
-    return canvas
+class _Layout:
+    """Spreads the lifelines of a diagram evenly over the available width, and draws rows on them."""
+
+    def __init__(self, diagram: Diagram, width: int) -> None:
+        count = len(diagram.lifelines)
+        self._diagram = diagram
+        self._width = max(width, MIN_SPACING * count + WORDS_COLUMNS // 2)
+        even_spacing = (self._width - WORDS_COLUMNS) // max(1, count - 1)
+        self._spacing = max(MIN_SPACING, min(MAX_SPACING, even_spacing))
+        self._columns = {lifeline.name: self._spacing * number for number, lifeline in enumerate(diagram.lifelines)}
+
+    def headings(self) -> Iterator[str]:
+        """Yield a line with the names of the lifelines, and lines with their roles."""
+        room = self._spacing - 1
+        headings = []
+        for name, roles in self._diagram.lifelines:
+            role_lines = wrap(printable(", ".join(roles)), room, max_lines=MAX_ROLE_LINES, placeholder="")
+            headings.append([printable(name, room), *role_lines])
+        for words in zip_longest(*headings, fillvalue=""):
+            yield "".join(word.ljust(self._spacing) for word in words)
+
+    def draw(self, row: Row) -> list[str]:
+        """Return the lines of a row."""
+        step = row.step
+        columns = sorted(self._columns[name] for name in step.lifelines) or [0]
+        line = self._lifelines(row)
+        if isinstance(step, Note):
+            sign = SIGN_BY_NOTE_KIND.get(step.kind, "!" if step.is_evidence else "●")
+            for column in columns:
+                line.write(column, sign)
+            return self._with_words_beside(line, row, columns)
+
+        self._draw_arrow(line, step, columns)
+        label_column = _label_column(f" {step.text} ", columns)
+        if label_column is None:
+            return self._with_words_beside(line, row, columns)
+        line.write(label_column, f" {step.text} ")
+        return [str(line)]
+
+    def _lifelines(self, row: Row) -> "_Line":
+        line = _Line(self._width)
+        for column, state in zip(self._columns.values(), row.states, strict=True):
+            line.write(column, SIGN_BY_STATUS[state.status])
+        if row.is_split and (wall := self._diagram.wall):
+            line.write(self._spacing * wall.position - self._spacing // 2, "╏")
+        return line
+
+    def _draw_arrow(self, line: "_Line", arrow: Arrow, columns: Sequence[int]) -> None:
+        """Draw a shaft across the `columns` of an arrow's lifelines, and a head wherever it reaches a receiver."""
+        left, right = columns[0], columns[-1]
+        for column in range(left + 1, right):
+            if column not in columns or line.is_blank(column):  # A node that is down has no lifeline to keep.
+                line.write(column, "─")
+        senders = [self._columns[name] for name in arrow.senders]
+        for column in senders:
+            line.write(column, {right: "┤", left: "├"}.get(column, "┼"))
+        for name in arrow.receivers:
+            column = self._columns[name]
+            if min(senders) < column:
+                line.write(column - 1, "✗" if name in arrow.lost else "►")
+            if max(senders) > column:
+                line.write(column + 1, "✗" if name in arrow.lost else "◄")
+
+    def _with_words_beside(self, line: "_Line", row: Row, columns: Sequence[int]) -> list[str]:
+        """Write the words of a row to the right of its `columns`, or to their left if only that has room."""
+        words = row.step.text
+        left, right = columns[0], columns[-1]
+        room = self._width - right - 2
+        if room < len(words) < left:
+            line.write(left - len(words) - 1, f"{words} ")
+            return [str(line)]
+
+        parts = wrap(words, room, max_lines=MAX_LINES_PER_ROW, placeholder="...", break_on_hyphens=False)
+        lines = [line, *(self._lifelines(row) for _ in parts[1:])]
+        for target, part in zip(lines, parts, strict=False):  # Without words, there is still one line.
+            target.write(right + 1, f" {part} ")
+        return [str(target) for target in lines]
 
 
-def _draw_arrow(canvas: list[str], arrow: Arrow, columns: Mapping[str, int]) -> tuple[int, int, str]:
-    """Return the columns of its ends, and the words that did not fit between them."""
-    ends = sorted(columns[name] for name in arrow.lifelines)
-    left, right = ends[0], ends[-1]
-    for column in range(left + 1, right):
-        if column not in ends or canvas[column] == " ":
-            canvas[column] = "─"
-    sender_columns = [columns[name] for name in arrow.senders]
-    for column in sender_columns:
-        canvas[column] = "├" if column == left else "┤" if column == right else "┼"
-    for name in arrow.receivers:
-        column = columns[name]
-        if min(sender_columns) < column:
-            canvas[column - 1] = "✗" if name in arrow.lost else "►"
-        if max(sender_columns) > column:
-            canvas[column + 1] = "✗" if name in arrow.lost else "◄"
+class _Line:
+    """A line of characters. What is written later covers what was there."""
 
-    text = f" {arrow.text} "
-    start, end = max(pairwise(ends), key=lambda pair: pair[1] - pair[0])
-    if len(text) > end - start - 3:
-        return left, right, arrow.text
-    start += 2 + (len(text) < end - start - 4)
-    canvas[start : start + len(text)] = text
-    return left, right, ""
+    def __init__(self, width: int) -> None:
+        self._characters = [" "] * width
+
+    def __str__(self) -> str:
+        return "".join(self._characters)
+
+    def write(self, column: int, text: str) -> None:
+        self._characters[column : column + len(text)] = text
+
+    def is_blank(self, column: int) -> bool:
+        return self._characters[column] == " "
 
 
-def _draw_note(canvas: list[str], note: Note, columns: Mapping[str, int]) -> tuple[int, int, str]:
-    """Return the columns of its first and last mark, and its words."""
-    sign = {"fault": "✗", "violation": "✗", "pause": "‖", "gap": "⋮"}.get(note.kind, "!" if note.is_evidence else "●")
-    marked = sorted(columns[name] for name in note.lifelines) or [0]
-    for column in marked:
-        canvas[column] = sign
-    return marked[0], marked[-1], note.text
-
-
-def _write_beside(canvases: list[list[str]], words: str, left: int, right: int) -> int:
-    """Write to the right of the columns from `left` to `right`, or to their left if only that has room.
-
-    Return how many lines that took.
-    """
-    room = len(canvases[0]) - right - 2
-    if room < len(words) < left:
-        canvases[0][left - len(words) - 1 : left] = f"{words} "
-        return 1
-    parts = wrap(words, room, max_lines=len(canvases), placeholder="...", break_on_hyphens=False)
-    for canvas, part in zip(canvases, parts, strict=False):
-        canvas[right + 1 : right + len(part) + 3] = f" {part} "
-    return len(parts)
+def _label_column(label: str, columns: Sequence[int]) -> int | None:
+    """Return where a label begins in the widest gap between an arrow's lifelines, or None if it does not fit."""
+    left, right = max(pairwise(columns), key=lambda gap: gap[1] - gap[0])
+    first, last = left + ARROW_END_COLUMNS, right - ARROW_END_COLUMNS
+    spare = last - first + 1 - len(label)
+    if spare < 0:
+        return None
+    return first + 1 if spare > 1 else first  # If there is room, some of the shaft shows on both sides.

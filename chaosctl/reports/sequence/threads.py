@@ -14,14 +14,13 @@ A wrong guess only puts a row into the wrong thread. Each row that a diagram sho
 from collections import defaultdict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
-
-import msgspec
 
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.transcript import rows_in_order
+from chaosctl.reports.transcript import Row, body_of, rows_in_order
 from chaosctl.support.units import NS_PER_MS
 
 MAX_ROWS = 60_000
@@ -34,12 +33,13 @@ MAX_REMEMBERED = 32
 """Deliveries per node."""
 
 WORK_ID_FIELDS = ("gid", "message", "task")
+"""The fields in which patterns name a transaction, a queued message or a task."""
 
 MIN_PERIODIC_BEATS = 8
 """A type that timers send so often, and through most of the time span, is periodic even if no class says so."""
 
 Thread = int | None
-"""The index of an operation's invocation. None stands for the background."""
+"""The index of an operation's invocation. It is negative if that is unknown. None stands for the background."""
 
 
 @dataclass
@@ -97,16 +97,14 @@ class _Tracker:
 
     def __init__(self, recording: Recording) -> None:
         self._info = recording.info
-        self._reaction_ns = 0 if recording.info.is_simulated else REACTION_NS
-        self._messages: dict[int, Sent] = {}
+        self._causes = _Causes(0 if recording.info.is_simulated else REACTION_NS)
+        self._messages: dict[int, Sent] = {}  # By the ID of their row.
         self._requests: dict[tuple[str, int | None], Sent] = {}  # By sender and msg_id.
         self._operations: dict[str, Thread] = {}  # The latest of each client.
-        self._transactions: dict[str, Thread] = {}
-        self._deliveries: defaultdict[str, deque[Delivered]] = defaultdict(lambda: deque(maxlen=MAX_REMEMBERED))
+        self._deliveries: defaultdict[str, deque[Delivered]] = defaultdict(partial(deque, maxlen=MAX_REMEMBERED))
         self._event_ids: set[str] = set()
-        self._causes: defaultdict[str, deque[tuple[int, Thread]]] = defaultdict(lambda: deque(maxlen=MAX_REMEMBERED))
 
-    def entry(self, row: Operation | EventRow | MessageRow | FaultRow) -> Entry | None:
+    def entry(self, row: Row) -> Entry | None:
         match row:
             case MessageRow():
                 return self._sent(row) if row.status == "sent" else self._arrived(row)
@@ -117,7 +115,7 @@ class _Tracker:
         return row
 
     def _sent(self, row: MessageRow) -> Sent:
-        fields = _fields_of(row)
+        fields = body_of(row)
         request = self._requests.get((row.dest, row.in_reply_to)) if row.in_reply_to is not None else None
         if row.process in self._operations:
             thread = self._operations[row.process]
@@ -126,7 +124,7 @@ class _Tracker:
         elif request is not None:
             thread = request.thread
         else:
-            thread = self._thread_of(row.process, row.time, fields)
+            thread = self._causes.thread_of(row.process, row.time, fields)
         is_periodic = row.type in self._info.periodic_messages
         message = self._messages[row.id] = Sent(row, fields, None if is_periodic else thread, is_periodic, request)
         self._requests[row.src or row.process, row.msg_id] = message
@@ -146,7 +144,7 @@ class _Tracker:
         delivery = Delivered(row.time, message)
         self._deliveries[message.row.dest].append(delivery)
         if not message.is_periodic:
-            self._causes[message.row.dest].append((row.time, message.thread))
+            self._causes.wake(message.row.dest, row.time, message.thread)
         return delivery
 
     def _emitted(self, row: EventRow) -> Emitted | None:
@@ -154,31 +152,38 @@ class _Tracker:
             # The handler that waited for the disk goes on now.
             duration_ns = row.fields.get("duration_ns")
             began_ns = row.time - duration_ns if isinstance(duration_ns, int) else row.time
-            self._causes[row.node].append((row.time, self._thread_of(row.node, began_ns, {})))
+            self._causes.wake(row.node, row.time, self._causes.thread_of(row.node, began_ns, {}))
             return None
         if row.id in self._event_ids:  # A node sends its durable events again after a restart.
             return None
         if row.id:
             self._event_ids.add(row.id)
         received = [last.message for last in self._deliveries[row.node] if row.time - last.time_ns <= REACTION_NS]
-        return Emitted(row, self._thread_of(row.node, row.time, row.fields), received)
+        return Emitted(row, self._causes.thread_of(row.node, row.time, row.fields), received)
 
-    def _thread_of(self, node: str, time_ns: int, fields: dict[str, Any]) -> Thread:
-        recent = (thread for at_ns, thread in reversed(self._causes[node]) if 0 <= time_ns - at_ns <= self._reaction_ns)
+
+class _Causes:
+    """Applies rules 2 and 3: knows the thread of each transaction or task, and what last woke each node."""
+
+    def __init__(self, reaction_ns: int) -> None:
+        self._reaction_ns = reaction_ns
+        self._by_work_id: dict[str, Thread] = {}
+        self._wakes: defaultdict[str, deque[tuple[int, Thread]]] = defaultdict(partial(deque, maxlen=MAX_REMEMBERED))
+
+    def wake(self, node: str, time_ns: int, thread: Thread) -> None:
+        """Note that a node goes on with a thread, because a message arrived or a sync ended."""
+        self._wakes[node].append((time_ns, thread))
+
+    def thread_of(self, node: str, time_ns: int, fields: dict[str, Any]) -> Thread:
+        """Return the thread of a message or event with these fields."""
+        recent = (thread for at_ns, thread in reversed(self._wakes[node]) if 0 <= time_ns - at_ns <= self._reaction_ns)
         cause = next(recent, None)
-        gid = next(_work_ids(fields), None)
-        if gid is None:
+        work_id = next(_work_ids(fields), None)
+        if work_id is None:
             return cause
-        # "g/back" is the compensation of "g". A transaction that began before the time span has a thread of its own.
-        unknown_operation = -1 - len(self._transactions)
-        return self._transactions.setdefault(gid.partition("/")[0], unknown_operation if cause is None else cause)
-
-
-def _fields_of(row: MessageRow) -> dict[str, Any]:
-    try:
-        return msgspec.json.decode(row.body, type=dict[str, Any])
-    except (msgspec.DecodeError, RecursionError):
-        return {}
+        if cause is None:
+            cause = -1 - len(self._by_work_id)  # It began before the time span, and gets a thread of its own.
+        return self._by_work_id.setdefault(work_id.partition("/")[0], cause)  # "g/back" is the compensation of "g".
 
 
 def _work_ids(fields: dict[str, Any]) -> Iterator[str]:

@@ -1,0 +1,142 @@
+"""The words on the arrows and notes of a run on nodes. They are short, because they must fit between two lifelines.
+
+a message or an event    vote yes, term 2
+an operation             write key 1: 36
+its answer               ok: value 36
+a crash                  crash after sending vote; not on disk: term
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.records import EventRow, FaultRow
+from chaosctl.node.messages import error_name
+from chaosctl.reports.fault_text import DATA_LOSS_BY_DISK_MODE
+from chaosctl.reports.sequence.scene import MAX_TRIGGER_NS
+from chaosctl.support.text import printable
+
+# The bounds of one value: its length, and the items and nesting of its lists and objects.
+MAX_VALUE_CHARS = 28
+MAX_ITEMS = 4
+MAX_DEPTH = 3
+
+MAX_DEFAULT_FIELDS = 2
+"""Fields that are shown of a message or an event without a caption."""
+
+UNINFORMATIVE_FIELDS = frozenset({"type", "src", "msg_id", "in_reply_to", "client", "client_msg_id", "gid"})
+
+_PLACEHOLDER = re.compile(r"\{(?P<field>\w+)(?:\.(?P<key>\w+))?\}")
+"""Matches "{term}" and "{held.task}" in a caption."""
+
+
+def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
+    """Return the caption of a message or event with its fields filled in. Without one, return its name and fields.
+
+        caption                            fields                         words
+        "vote {granted}, term {term}"      granted = true, term = 2       vote yes, term 2
+        none                               type = "ack", slot = 7         ack, slot 7
+
+    A later clause of a caption is left out if one of its fields is empty. Captions come from run.json, and fields from
+    the nodes. Both are untrusted, so `str.format` is not used.
+    """
+    if name == "error" and isinstance(fields.get("code"), int):
+        return error_name(fields["code"])
+    if caption is None:
+        telling = [key for key, value in fields.items() if key not in UNINFORMATIVE_FIELDS and type(value) is not dict]
+        clauses = [f"{key} {text}" for key in telling if (text := _value_text(fields[key]))]
+        return printable(", ".join([name.replace("_", " "), *clauses[:MAX_DEFAULT_FIELDS]]))
+
+    def fill(placeholder: re.Match[str]) -> str:
+        value = fields.get(placeholder["field"])
+        if key := placeholder["key"]:
+            value = value.get(key) if isinstance(value, dict) else None
+        return _value_text(value)
+
+    first, *others = caption.split(", ")
+    clauses = [clause for clause in others if all(map(fill, _PLACEHOLDER.finditer(clause)))]
+    return printable(", ".join(_PLACEHOLDER.sub(fill, clause).strip() for clause in [first, *clauses]))
+
+
+def request_words(call: Call) -> str:
+    """Return "propose 7", or "write key 1: 36" for an operation on one of several keys."""
+    match call.invoked.f, call.invoked.value:
+        case "read" | "write" | "cas" as f, [int() | str() as key, value]:
+            return printable(f"{f} key {_value_text(key)}: {_value_text(value)}".removesuffix(": "))
+    return printable(f"{call.invoked.f} {_value_text(call.invoked.value)}".strip())
+
+
+def answer_words(call: Call) -> str:
+    """Return "ok: 36", without what only repeats the request, or "read: timeout". An error often comes late."""
+    if call.outcome != "ok":
+        return printable(f"{call.invoked.f}: {call.error or 'no answer'}")
+    request, result = call.invoked.value, call.result
+    if isinstance(request, dict) and isinstance(result, dict):
+        result = {key: value for key, value in result.items() if request.get(key) != value}
+    elif isinstance(request, list) and result == request:
+        result = None
+    elif call.invoked.f == "read" and isinstance(request, list) and isinstance(result, list) and len(result) == 2:
+        result = "nothing" if result[1] is None else result[1]
+    if isinstance(result, int | str) and call.invoked.f in ("read", "propose"):
+        return f"ok: value {_value_text(result)}"  # A bare number would look like a status code.
+    return f"ok: {_value_text(result)}" if _value_text(result) else "ok"
+
+
+def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
+    """Return where in its protocol a node was hit, and what it lost: " after sending vote; not on disk: term".
+
+    `events` are those of the time around the start of the fault.
+    """
+    text = ""
+    unsynced: list[str] = []
+    for event in events:
+        if event.node not in fault.targets:
+            continue
+        if event.event == "answered_early" and event.time <= fault.time:
+            unsynced = [f"the change behind its {event.fields.get('answer')}"]
+        elif event.event in ("synced", "ready") and event.time <= fault.time:
+            unsynced = []
+        elif event.event == "point_reached" and abs(event.time - fault.time) <= MAX_TRIGGER_NS:
+            text = f" {_point_words(str(event.fields.get('point')))}"
+            keys = [str(key).partition("/")[2] for key in event.fields.get("unsynced", ())]  # Of "role/key".
+            # Under "seen/", `claim_request` notes the requests that a role has handled. They explain nothing.
+            unsynced = [key for key in keys if not key.startswith("seen/")] or unsynced
+    if unsynced and fault.kind == "crash":
+        text += f"; not on disk: {', '.join(unsynced[:2])}"
+    if loss := DATA_LOSS_BY_DISK_MODE.get(str(fault.details.get("disk"))):
+        text += f", losing {loss}"
+    return text
+
+
+def _point_words(point: str) -> str:
+    """Turn "role.send.vote:post" into 'after sending vote', and "role.decision:pre" into 'before saving "decision"'."""
+    _role, _, step = point.partition(".")
+    call, _, side = step.partition(":")
+    write, _, message = call.partition(".")
+    action = f"sending {message}" if message else f'saving "{write}"'
+    return f"{'before' if side == 'pre' else 'after'} {action}"
+
+
+def _value_text(value: Any, depth: int = 0) -> str:
+    """Return a JSON value in few words, such as "yes", "a0 -10", or "2.n1" for a ballot. It is "" for an empty one."""
+    match value:
+        case None:
+            return ""
+        case bool():
+            return "yes" if value else "no"
+        case [int(number), str(node)]:  # A ballot of Paxos.
+            text = f"{number}.{node}"
+        case list() | dict() if depth == MAX_DEPTH:
+            text = "..."
+        case dict():
+            text = " ".join(f"{key} {_value_text(item, depth + 1)}" for key, item in list(value.items())[:MAX_ITEMS])
+            text += " ..." if len(value) > MAX_ITEMS else ""
+        case list() if len(value) > MAX_ITEMS:
+            text = f"{len(value)} items"
+        case list():
+            items = [_value_text(item, depth + 1) or "?" for item in value]
+            text = f"[{' '.join(items)}]" if items else ""
+        case _:
+            text = str(value)
+    return printable(text, MAX_VALUE_CHARS)
