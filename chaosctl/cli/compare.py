@@ -18,7 +18,6 @@ from chaosctl.cli.output import file_for_github, in_github, print_json, report_t
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.reports.ci import github
@@ -98,11 +97,10 @@ def compare(
     if commands and (len(commands) == 1 or has_other_columns):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
-    loaded_experiments = [load_file(find_experiment(name), catalogue()) for name in experiments]
-    systems = [experiment.system for experiment in loaded_experiments]
+    systems = [load_file(find_experiment(name), catalogue()).system for name in experiments]
     specs = list_columns(experiments, broken.split(",") if broken else [], vary or [], commands or [], systems)
 
-    is_simulated = all(map(_can_simulate, loaded_experiments)) if simulate is None else simulate
+    is_simulated = all(_can_simulate(spec, overrides or []) for spec in specs) if simulate is None else simulate
     if dask is not None and not is_simulated:
         raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
     runtime = "simulation" if is_simulated else "processes"
@@ -134,7 +132,11 @@ def compare(
     raise typer.Exit(document["exit_code"])
 
 
-def _can_simulate(experiment: Experiment) -> bool:
+def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
+    try:
+        experiment = load_file(find_experiment(spec.experiment), catalogue(), (*overrides, *spec.overrides))
+    except BadInput:
+        return True  # `_load_columns` reports this error, together with those of the other columns.
     return "simulation" in experiment.expect.runtimes and subject_of(experiment).default_runtime == "simulation"
 
 

@@ -378,3 +378,10 @@ def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):
     rows = [line.split() for line in result.stdout.splitlines()]
     assert ["verdict", "pass", "fail"] in rows
     assert any(row[:1] == ["redeliveries"] for row in rows), "a highlighted metric has a row"
+
+
+@pytest.mark.parametrize("option", ["--set", "--vary"])
+def test_the_runtime_is_chosen_after_the_overrides(arguments, option):
+    only_processes = [option, 'expect.runtimes=["processes"]', "--set", 'expect.why="it needs real time"']
+    result = run_compare(*arguments, *only_processes, "--dask", "nowhere:1")  # Refused before anything runs.
+    assert "this comparison runs on real processes" in str(result.exception)
