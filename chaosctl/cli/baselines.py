@@ -18,7 +18,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
 from chaosctl.search.pool import core_count
-from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.errors import resolve_all
 
 
 @dataclass(frozen=True)
@@ -48,16 +48,10 @@ def save_baselines(names: Sequence[str]) -> None:
 
 def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> list[SavedBaseline]:
     """Return each experiment with its baseline. Raises BadInput with the errors of all of them."""
-    baselines: list[SavedBaseline] = []
-    diagnostics: list[Diagnostic] = []
-    for name in names:
-        try:
-            file = find_experiment(name)
-            experiment = load_plan(file, seed=0, overrides=overrides, simulate=True).experiment
-            measurements = baseline.read(baseline.path_of(file), experiment.code_folder)
-            baselines.append(SavedBaseline(name, experiment, measurements))
-        except BadInput as error:
-            diagnostics += error.diagnostics
-    if diagnostics:
-        raise BadInput(diagnostics)
-    return baselines
+
+    def read(name: str) -> SavedBaseline:
+        file = find_experiment(name)
+        experiment = load_plan(file, seed=0, overrides=overrides, simulate=True).experiment
+        return SavedBaseline(name, experiment, baseline.read(baseline.path_of(file), experiment.code_folder))
+
+    return resolve_all(read, names)

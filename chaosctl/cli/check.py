@@ -187,7 +187,7 @@ def _print_run(run: StoredRun, *, as_json: bool) -> None:
     from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
 
     if as_json:
-        typer.echo(msgspec.json.encode(document.as_json(run)).decode())
+        print_json(document.as_json(run))
     else:
         full.render(run, full.standard_console())
 

@@ -15,7 +15,7 @@ from chaosctl.analysis.history.files.search_documents import CompareDocument
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results
 from chaosctl.cli.output import file_for_github, in_github, print_json, report_to_github, stdout_symbols, write_page
-from chaosctl.cli.progress import ProgressLine, interruptible
+from chaosctl.cli.progress import searching
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.suggestions import unknown_name_text
@@ -113,7 +113,8 @@ def compare(
     document["folder"] = str(folder)
     if commands:
         regressions = describe_regressions(document)
-        _print_regressions(regressions)
+        for sentence in regressions:
+            typer.echo(f"worse: {sentence}", err=True)
         document["exit_code"] = int(exit_code_of_regressions(document, regressions))
     _save_results(document, folder, metrics)
 
@@ -138,12 +139,6 @@ def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
     except BadInput:
         return True  # `_load_columns` reports this error, together with those of the other columns.
     return "simulation" in experiment.expect.runtimes and subject_of(experiment).default_runtime == "simulation"
-
-
-def _print_regressions(regressions: Sequence[str]) -> None:
-    """Print how the later programs of --command are worse than the first."""
-    for sentence in regressions:
-        typer.echo(f"worse: {sentence}", err=True)
 
 
 def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequence[str]) -> None:
@@ -191,7 +186,7 @@ def _run_columns(comparison: Comparison, results: Path, dask: str | None) -> Pat
     is_simulated = comparison.runtime == "simulation"
     run_jobs = simulation_pool(simulate_job, dask).run if is_simulated else prepare_process_runs(comparison, folder)
     total = len(comparison.columns) * len(comparison.seeds)
-    with interruptible(), ProgressLine() as line:
+    with searching() as line:
         fill_columns(
             comparison, run_jobs, lambda state: line.show(f"compare: {state.finished_count:,} of {total:,} runs")
         )

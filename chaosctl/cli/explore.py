@@ -12,10 +12,11 @@ from typing import Annotated
 import typer
 
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, safe_join, safe_name
+from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width, write_page
-from chaosctl.cli.progress import ProgressLine, interruptible
+from chaosctl.cli.progress import searching
 from chaosctl.cli.report import print_run
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
@@ -85,26 +86,18 @@ def explore(
             raise BadInput("--pairs, --workers and --dask need a simulation. An application gets one fault at a time.")
         plan_on_processes = partial(plan_of, seed=None, simulate=False)
         application = ApplicationFile(file, overrides, loaded_experiment, plan_on_processes)
-        raise typer.Exit(_explore_application(application, options, results, as_json=as_json, as_html=as_html))
+        with searching() as line:
+            exploration = explore_application(application, options, results, line)
+        _show_findings(Path(exploration.folder), as_json=as_json, as_html=as_html)
+        raise typer.Exit(exploration.exit_code)
 
     if thorough or only:
         raise BadInput("--thorough and --only need an application. A pattern gets every fault anyway.")
-    plan = plan_of(loaded_experiment, file, seed=None, simulate=True)
+    simulated = plan_of(loaded_experiment, file, seed=None, simulate=True).experiment
     pool = simulation_pool(try_schedule, dask, workers)
-    seed = plan.experiment.seed or 0
-    with interruptible(), ProgressLine() as line:
-        result = explore_schedules(plan.experiment, seed, options, pool, lambda state: line.show(state.progress))
-
-    document = as_document(result, write_files(result, results))
-    if as_json:
-        print_json(document)
-    else:
-        typer.echo(explore_text.render(document, stdout_symbols(), terminal_width()) + "\n")
-    if as_html:
-        from chaosctl.reports.html.explore_page import explore_page  # noqa: PLC0415 - slow to import.
-
-        folder = safe_join(results, safe_name(plan.experiment.name), "explore")
-        write_page(folder / "explore.html", explore_page(document))
+    with searching() as line:
+        result = explore_schedules(simulated, simulated.seed or 0, options, pool, lambda now: line.show(now.progress))
+    _show_schedules(as_document(result, write_files(result, results)), results, as_json=as_json, as_html=as_html)
     raise typer.Exit(result.exit_code)
 
 
@@ -116,16 +109,23 @@ def _scenario_overrides(command: list[str] | None, file: Path) -> list[str]:
     return [f"workload.scenario={toml_text(command)}", f"workload.folder={toml_text(folder)}"]
 
 
-def _explore_application(
-    application: ApplicationFile, options: ExploreOptions, results: Path, *, as_json: bool, as_html: bool
-) -> int:
-    """Explore an application, print the result, and return the exit code."""
-    with interruptible(), ProgressLine() as line:
-        exploration = explore_application(application, options, results, line)
-    folder = Path(exploration.folder)
+def _show_findings(folder: Path, *, as_json: bool, as_html: bool) -> None:
+    """Show the exploration of an application, which is recorded in `folder`."""
     print_run(folder, as_json=as_json)
     if as_html:
         from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
 
         write_page(folder / HTML_REPORT_FILE, page.render(read_run(folder)))
-    return exploration.exit_code
+
+
+def _show_schedules(document: ExploreDocument, results: Path, *, as_json: bool, as_html: bool) -> None:
+    """Show the exploration of a pattern."""
+    if as_json:
+        print_json(document)
+    else:
+        typer.echo(explore_text.render(document, stdout_symbols(), terminal_width()) + "\n")
+    if as_html:
+        from chaosctl.reports.html.explore_page import explore_page  # noqa: PLC0415 - slow to import.
+
+        folder = safe_join(results, safe_name(document["experiment"]), "explore")
+        write_page(folder / "explore.html", explore_page(document))

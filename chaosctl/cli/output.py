@@ -1,4 +1,4 @@
-"""Output that several commands share: JSON documents, baseline comparisons, HTML pages, and GitHub Actions.
+"""Where commands write their results: standard output, HTML files, and GitHub Actions.
 
 `--json` prints one object per line, as specified in docs/commands.schema.json. The report of a run has its own schema,
 docs/report.schema.json.
@@ -12,16 +12,11 @@ import shutil
 import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 import typer
 
 from chaosctl.reports.symbols import Symbols, symbols_for
-from chaosctl.support.errors import ExitCode
-
-if TYPE_CHECKING:
-    from chaosctl.analysis.history.files.search_documents import BaselineComparison
 
 MIN_COLUMNS = 60
 
@@ -32,20 +27,6 @@ SCHEMA_VERSION = 1
 def print_json(document: Mapping[str, object]) -> None:
     """Print a document as one line of JSON, with the schema version."""
     typer.echo(msgspec.json.encode({"schema": SCHEMA_VERSION} | dict(document)).decode())
-
-
-def print_comparison(comparison: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
-    """Print on stdout what changed since the baseline, which holds the saved results of earlier simulations."""
-    from chaosctl.reports.searches.baseline_text import render  # noqa: PLC0415 - slow to import.
-
-    if as_json:
-        print_json({"baseline": msgspec.to_builtins(comparison)})
-    else:
-        typer.echo(render(comparison, stdout_symbols(), quiet=quiet))
-
-
-def exit_code_of(comparison: "BaselineComparison") -> ExitCode:
-    return ExitCode.REGRESSED if comparison.worse else ExitCode.PASSED
 
 
 def stdout_symbols() -> Symbols:

@@ -1,4 +1,4 @@
-"""Progress on stderr and clean interruption, for commands that take long.
+"""Progress on stderr, for commands that take long: the steps of one run, or how far a search has come.
 
 On a terminal, progress is one line that is redrawn in place. In a log, such as that of a CI job, it is a line every
 half minute. Standard output stays free for the result.
@@ -10,7 +10,6 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from types import TracebackType
 
 from chaosctl.support import progress
 
@@ -25,17 +24,11 @@ ERASE_LINE = "\r\x1b[K"
 
 
 class ProgressLine:
-    """A status line on stderr that is redrawn in place and erased on exit. It is silent without a terminal."""
+    """A status line on stderr that is redrawn in place. It is silent without a terminal."""
 
     def __init__(self) -> None:
         self._is_terminal = sys.stderr.isatty()
         self._drawn_at_s = 0.0
-
-    def __enter__(self) -> "ProgressLine":
-        return self
-
-    def __exit__(self, *_: type[BaseException] | BaseException | TracebackType | None) -> None:
-        self._write("")
 
     def show(self, text: str) -> None:
         """Replace the line, unless it was redrawn less than MIN_REDRAW_INTERVAL_S ago."""
@@ -45,17 +38,32 @@ class ProgressLine:
 
     def draw(self, text: str) -> None:
         """Replace the line now."""
-        # A text that wraps could not be erased, because ERASE_LINE clears only one row.
-        self._write(text[: shutil.get_terminal_size().columns - 1])
+        if self._is_terminal:
+            # A text that wraps could not be erased, because ERASE_LINE clears only one row.
+            fitting = text[: shutil.get_terminal_size().columns - 1]
+            print(f"{ERASE_LINE}{fitting}", end="", file=sys.stderr, flush=True)
 
     def say(self, text: str) -> None:
         """Print a line that stays, with or without a terminal."""
-        self._write("")
+        self.draw("")
         print(text, file=sys.stderr, flush=True)
 
-    def _write(self, text: str) -> None:
-        if self._is_terminal:
-            print(f"{ERASE_LINE}{text}", end="", file=sys.stderr, flush=True)
+
+@contextmanager
+def searching() -> Iterator[ProgressLine]:
+    """Give a search a line for its progress, which is erased at the end.
+
+    Meanwhile SIGINT and SIGTERM raise KeyboardInterrupt, so that the search can stop and report its partial results.
+    """
+    line = ProgressLine()
+    numbers = signal.SIGINT, signal.SIGTERM
+    previous_handlers = {number: signal.signal(number, signal.default_int_handler) for number in numbers}
+    try:
+        yield line
+    finally:
+        for number, handler in previous_handlers.items():
+            signal.signal(number, handler)
+        line.draw("")
 
 
 @contextmanager
@@ -81,16 +89,3 @@ class _StepLog:
         if text and self._unreported_s >= LOG_INTERVAL_S:
             self._unreported_s = 0.0
             print(text, file=sys.stderr, flush=True)
-
-
-@contextmanager
-def interruptible() -> Iterator[None]:
-    """Turn SIGINT and SIGTERM into KeyboardInterrupt, so that a search can stop and report its partial results."""
-    previous_handlers = {}
-    for number in (signal.SIGINT, signal.SIGTERM):
-        previous_handlers[number] = signal.signal(number, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        for number, handler in previous_handlers.items():
-            signal.signal(number, handler)

@@ -15,9 +15,10 @@ import typer
 from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, JUNIT_FILE, create_run_folder, write_text
 from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import RecordedResults, parse_seconds
-from chaosctl.cli.output import print_comparison, print_json, stdout_symbols, terminal_width
+from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.cli.progress import showing_progress
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
@@ -74,7 +75,9 @@ def report(
     elif as_transcript:
         _print_transcripts(folders, start, end)
     elif len(folders) == 2 and not as_json and not as_markdown:
-        _print_side_by_side(folders)
+        from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
+
+        full.side_by_side([read_run(folder) for folder in folders], full.standard_console())
     else:
         for folder in folders:
             print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
@@ -94,7 +97,7 @@ def print_run(
     elif as_json:
         from chaosctl.reports.ci import document  # noqa: PLC0415 - slow to import.
 
-        typer.echo(msgspec.json.encode(document.as_json(run)).decode())
+        print_json(document.as_json(run))
     elif as_markdown:
         from chaosctl.reports.ci import markdown  # noqa: PLC0415 - slow to import.
 
@@ -103,24 +106,14 @@ def print_run(
         _print_text(run, quiet=quiet, show_all=show_all)
 
 
-@showing_progress()
-def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
-    """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
-    from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
-    from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
+def print_comparison(comparison: BaselineComparison, *, as_json: bool = False, quiet: bool = False) -> None:
+    """Print on stdout what changed since the baseline, which holds the saved results of earlier simulations."""
+    from chaosctl.reports.searches.baseline_text import render  # noqa: PLC0415 - slow to import.
 
-    renderers: dict[str, Callable[[StoredRun], str]] = {}
-    if as_html:
-        renderers[HTML_REPORT_FILE] = page.render
-    if as_junit:
-        renderers[JUNIT_FILE] = junit.render
-
-    for folder in folders:
-        run = read_run(folder)
-        for name, render in renderers.items():
-            with progress.step(f"Writing {name}"):
-                write_text(folder / name, render(run))
-            typer.echo(str(folder / name))
+    if as_json:
+        print_json({"baseline": msgspec.to_builtins(comparison)})
+    else:
+        typer.echo(render(comparison, stdout_symbols(), quiet=quiet))
 
 
 def _print_transcripts(folders: list[Path], start: str | None, end: str | None) -> None:
@@ -132,13 +125,6 @@ def _print_transcripts(folders: list[Path], start: str | None, end: str | None) 
     for folder in folders:
         for line in transcript(read_run(folder), start_ns, end_ns):
             typer.echo(line)
-
-
-def _print_side_by_side(folders: list[Path]) -> None:
-    """Print two runs side by side."""
-    from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
-
-    full.side_by_side([read_run(folder) for folder in folders], full.standard_console())
 
 
 def _print_exploration(exploration: ApplicationExploration, folder: Path, *, as_json: bool) -> None:
@@ -169,6 +155,29 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
         full.render(run, console, show_all=show_all)
     if run.baseline is not None and not run.is_worse:
         print_comparison(run.baseline, quiet=quiet)
+
+
+# Reports as files in the run folders.
+
+
+@showing_progress()
+def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
+    """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
+    from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
+
+    renderers: dict[str, Callable[[StoredRun], str]] = {}
+    if as_html:
+        renderers[HTML_REPORT_FILE] = page.render
+    if as_junit:
+        renderers[JUNIT_FILE] = junit.render
+
+    for folder in folders:
+        run = read_run(folder)
+        for name, render in renderers.items():
+            with progress.step(f"Writing {name}"):
+                write_text(folder / name, render(run))
+            typer.echo(str(folder / name))
 
 
 def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None:

@@ -4,7 +4,8 @@ All files are validated before the first one runs. After that, an error in one e
 but Ctrl-C does. With --baseline, each experiment is also compared with its saved results: see `baselines.py`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -12,20 +13,14 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
+from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
-from chaosctl.cli.output import (
-    exit_code_of,
-    file_for_github,
-    in_github,
-    print_comparison,
-    report_to_github,
-    stdout_symbols,
-)
+from chaosctl.cli.output import file_for_github, in_github, report_to_github, stdout_symbols
 from chaosctl.cli.progress import showing_progress
-from chaosctl.cli.report import print_run
-from chaosctl.cli.running import recorded_command, run_one
+from chaosctl.cli.report import print_comparison, print_run
+from chaosctl.cli.running import run_one
 from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.plan import Plan
@@ -83,7 +78,7 @@ def run(
                 typer.echo(str(error), err=True)
                 codes.append(error.exit_code)
                 command.errors[name] = str(error)
-                printer.summaries.append(screen.ExperimentSummary.without_run(name, "see the error above"))
+                printer.note_error(name)
                 continue
             command.add(result.folder)
             codes.append(result.exit_code)
@@ -92,7 +87,7 @@ def run(
             if baseline and not result.interrupted:
                 comparison = baselines[name].compare(results)
                 write_json(result.folder / BASELINE_FILE, comparison)
-                codes.append(exit_code_of(comparison))
+                codes.append(ExitCode.REGRESSED if comparison.worse else ExitCode.PASSED)
             printer.show(name, result.folder, comparison)
             if result.interrupted:
                 break
@@ -100,7 +95,20 @@ def run(
     raise typer.Exit(ExitCode.worst(codes))
 
 
-@dataclass(frozen=True)
+@contextmanager
+def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
+    """Record the runs of a command for `report --junit`. An error that ends the command is recorded under `name`."""
+    command = CommandRuns()
+    try:
+        yield command
+    except ChaosctlError as error:
+        command.errors[name] = str(error)
+        raise
+    finally:
+        save_command(results, command)
+
+
+@dataclass
 class _RunPrinter:
     """Shows each finished run as the options ask, and then a summary of several."""
 
@@ -124,6 +132,9 @@ class _RunPrinter:
             print_comparison(comparison, as_json=True)
         if in_github():
             _report_to_github(folder, name)
+
+    def note_error(self, name: str) -> None:
+        self.summaries.append(screen.ExperimentSummary.without_run(name, "see the error above"))
 
     def summarize(self, names: Sequence[str]) -> None:
         """Print one line per experiment, including those that an interruption kept from starting."""

@@ -1,20 +1,24 @@
-"""Runs a plan while the terminal shows its progress, and records which runs belong to a command."""
+"""Runs one plan for `chaosctl run` and `chaosctl test`, while stderr shows its progress or the logs of its nodes."""
 
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+import trio
 import typer
 
-from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
 from chaosctl.cli.progress import showing_progress
+from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_in_simulation, run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
-from chaosctl.support.errors import ChaosctlError
+from chaosctl.support.text import escape_controls
+
+POLL_INTERVAL_S = 0.1
+
+MAX_READ_BYTES = 1 << 16
+"""Per node and poll, so that a noisy node cannot hold up the run."""
 
 
 @showing_progress()
@@ -29,31 +33,57 @@ def run_one(
     """
     if simulate:
         return run_in_simulation(plan, results)
-    watcher = _watcher(verbose=verbose)
+    watcher = _follow_logs if verbose else _watcher()
     if slowdown is not None:
         return run_on_processes(plan, results, watcher, slowdown)
     return run_slow_enough(plan, results, watcher, notify=partial(typer.echo, err=True))
 
 
-@contextmanager
-def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
-    """Record the runs of a command for `report --junit`. An error that ends the command is recorded under `name`."""
-    command = CommandRuns()
-    try:
-        yield command
-    except ChaosctlError as error:
-        command.errors[name] = str(error)
-        raise
-    finally:
-        save_command(results, command)
-
-
-def _watcher(*, verbose: bool) -> Watcher:
-    """Return the function that shows a run on processes while it is in progress."""
-    if verbose:
-        from chaosctl.reports.terminal.live import follow  # noqa: PLC0415 - only needed with --verbose.
-
-        return follow
+def _watcher() -> Watcher:
     from chaosctl.reports.terminal.live import report_slow_start, watch  # noqa: PLC0415 - simulation runs without it.
 
     return watch if sys.stderr.isatty() else report_slow_start
+
+
+async def _follow_logs(conductor: Conductor) -> None:
+    """Copy the stderr.log of every node to our stderr, like `tail -f`. When cancelled, poll one last time."""
+    logs = []
+    for node in conductor.plan.subject.nodes:
+        path = conductor.members.data_directory(node).parent / "stderr.log"
+        logs.append(_FollowedLog(node, path))
+
+    try:
+        while True:
+            await trio.sleep(POLL_INTERVAL_S)
+            for log in logs:
+                log.print_new_lines()
+    finally:
+        for log in logs:
+            log.print_new_lines()
+
+
+class _FollowedLog:
+    """One node's log file, and the offset up to which it has been printed."""
+
+    def __init__(self, node: str, path: Path) -> None:
+        self._node = node
+        self._path = path
+        self._offset = 0
+
+    def print_new_lines(self) -> None:
+        """Print the complete lines that are new. A line longer than MAX_READ_BYTES is printed in pieces."""
+        try:
+            with self._path.open("rb") as log:
+                log.seek(self._offset)
+                chunk = log.read(MAX_READ_BYTES)
+        except FileNotFoundError:  # The node has not started yet.
+            return
+
+        # The node may be in the middle of a line. We stop after the last newline, and read the rest again next time.
+        end = chunk.rfind(b"\n") + 1
+        if end == 0 and len(chunk) == MAX_READ_BYTES:
+            # One line fills the whole chunk. If we waited for its newline, we would read the same chunk for ever.
+            end = len(chunk)
+        self._offset += end
+        for line in chunk[:end].decode("utf-8", "replace").splitlines():
+            print(f"{self._node}:", escape_controls(line, keep="\t"), file=sys.stderr)

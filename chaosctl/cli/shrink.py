@@ -13,13 +13,13 @@ from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.output import print_json
-from chaosctl.cli.progress import ProgressLine, interruptible
+from chaosctl.cli.progress import searching
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.planning import plan_of
+from chaosctl.runner.subjects import subject_of
 from chaosctl.search.recorded import recorded_experiment
 from chaosctl.search.shrink import Budget, as_document, write_file
 from chaosctl.search.shrink import shrink as shrink_experiment
@@ -50,7 +50,7 @@ def shrink(
     experiment, recorded_seed = _experiment_and_seed(run, results)
     budget = Budget(runs=tries, seconds=parse_seconds("--time", seconds))
     failing_seed = seed if seed is not None else recorded_seed
-    with interruptible(), ProgressLine() as line:
+    with searching() as line:
         result = shrink_experiment(experiment, failing_seed, budget, lambda state: line.show(state.progress))
 
     document = as_document(result, write_file(result, results))
@@ -65,9 +65,7 @@ def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
     """Resolve `name` as an experiment, or else as a recorded run. Raises BadInput if it is neither."""
     try:
         path = find_experiment(name)
-        experiment = load_file(path, catalogue())
-        if experiment.system.pattern is None:  # Planning locates the user's programs, and makes their paths absolute.
-            experiment = plan_of(experiment, path, seed=0, simulate=False).experiment
+        experiment = _load_with_programs(path)
     except BadInput as experiment_error:
         if Path(name).is_file():  # The user means this file, so its errors are the answer.
             raise
@@ -82,6 +80,13 @@ def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
     return experiment, experiment.seed or 0
 
 
+def _load_with_programs(path: Path) -> Experiment:
+    """Load a file, with absolute paths for the programs that it names. The smaller experiments are elsewhere."""
+    subject = subject_of(load_file(path, catalogue()))
+    subject.locate_programs(path)
+    return subject.experiment
+
+
 def _read_run_folder(folder: Path) -> tuple[Experiment, int]:
     """Return the experiment and seed of a recorded run. Raises BadInput if it would start programs.
 
@@ -89,7 +94,7 @@ def _read_run_folder(folder: Path) -> tuple[Experiment, int]:
     """
     run = read_run(folder)
     experiment = recorded_experiment(run)
-    if experiment.system.pattern is None:
+    if subject_of(experiment).default_runtime != "simulation":
         advice = f"If you trust them, name the file: chaosctl shrink {shell_argument(folder / EXPERIMENT_FILE)}"
         raise BadInput(f"{folder}: shrinking starts the programs that this run names. {advice}") from None
     return experiment, int(run.metadata["seed"])

@@ -16,17 +16,16 @@ from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
 from chaosctl.cli.output import (
-    exit_code_of,
     file_for_github,
     in_github,
-    print_comparison,
     print_json,
     report_to_github,
     stdout_symbols,
     terminal_width,
     write_page,
 )
-from chaosctl.cli.progress import ProgressLine, interruptible
+from chaosctl.cli.progress import searching
+from chaosctl.cli.report import print_comparison
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.reports.ci import github, markdown
@@ -87,7 +86,7 @@ def sweep(
     comparisons = [saved.compare(results) for saved in baselines]
     # A sweep can take long, so a reader sees regressions at once. All other comparisons are printed after the sweeps.
     _report_regressions(comparisons, as_json=as_json)
-    codes = [exit_code_of(comparison) for comparison in comparisons]
+    codes = [ExitCode.REGRESSED for comparison in comparisons if comparison.worse]
 
     for plan in plans:
         is_simulated = plan.subject.default_runtime == "simulation"
@@ -136,7 +135,7 @@ def _sweep_experiment(
     as_html: bool,
 ) -> ExitCode:
     """Sweep one experiment, record its failed runs, and print the summary."""
-    with interruptible(), ProgressLine() as line:
+    with searching() as line:
         result = run_sweep(experiment, options, pool, results, lambda state: line.show(state.progress))
     folders = keep_failures(result, results)
     document = as_document(result, folders)

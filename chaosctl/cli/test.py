@@ -11,14 +11,15 @@ from typing import Annotated, Any
 
 import typer
 
-from chaosctl.analysis.history.files.run_lookup import CommandRuns
 from chaosctl.cli.options import Results
 from chaosctl.cli.report import print_run
-from chaosctl.cli.running import recorded_command, run_one
+from chaosctl.cli.run import recorded_command
+from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text, parse_seconds
 from chaosctl.experiment.service_defaults import CAS_SHARE
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of
 from chaosctl.support.errors import BadInput, ExitCode
 
@@ -128,22 +129,17 @@ def try_node(
 
     with recorded_command(results, f"test-{workload}") as command:
         for repetition in range(test_count):
-            run_seed = None if seed is None else seed + repetition
-            code = _run_once(text, results, command, seed=run_seed, as_json=as_json, verbose=verbose)
-            if code != ExitCode.PASSED:
-                raise typer.Exit(code)
+            plan = _plan(text, None if seed is None else seed + repetition)
+            result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
+            command.add(result.folder)
+            print_run(result.folder, as_json=as_json)
+            if result.exit_code != ExitCode.PASSED:
+                raise typer.Exit(result.exit_code)
 
 
-def _run_once(
-    text: str, results: Path, command: CommandRuns, *, seed: int | None, as_json: bool, verbose: bool
-) -> ExitCode:
-    """Run the experiment on real processes, and print its report."""
+def _plan(text: str, seed: int | None) -> Plan:
     path = Path("chaosctl-test")  # No such file exists. Errors show this name, and programs are looked for beside it.
-    plan = plan_of(load(text, catalogue(), file=str(path)), path, seed=seed, simulate=False)
-    result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
-    command.add(result.folder)
-    print_run(result.folder, as_json=as_json)
-    return result.exit_code
+    return plan_of(load(text, catalogue(), file=str(path)), path, seed=seed, simulate=False)
 
 
 def _program_words(text: str) -> list[str]:

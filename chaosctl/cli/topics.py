@@ -30,50 +30,73 @@ _ELECTIONS = ("takeover/", "elections/", "raft-election/", "bully/", "ring/", "l
 _TRANSACTIONS = ("transactions/", "transfers/", "two-phase-commit/", "tcc/", "saga/", "outbox/", "message-transaction/")
 
 SEARCH_TERMS: dict[str, tuple[str, ...]] = {
+    # Distributed, do not distribute, sub-services, microservices, splitting.
     "分布式 不要分布 子业务 微服务 拆分": ("base/", "cap/single", "cap/multi-paxos"),
+    # Cluster, server, replica, data replica, fault tolerance.
     "集群 服务器 副本 数据副本 容错性": ("base/replicated", "cap/"),
+    # Centralized, leader, worker machine, assigning tasks, single point of failure.
     "中心化 领导 领导者 工作机器 分配任务 worker 单点问题 单点故障": ("leader-workers/",),
+    # Bottleneck, capacity, performance, throughput, concurrency.
     "瓶颈 能力问题 性能 吞吐量 高并发 并发量": ("leader-workers/bottleneck", "transfers/claim"),
+    # Primary and standby; hot and cold standby; automatic and manual failover.
     "主备 备机": ("leader-workers/hot-", "leader-workers/cold-", "primary-backup/"),
     "热备": ("leader-workers/hot-",),
     "冷备": ("leader-workers/cold-",),
     "自动切换": ("leader-workers/hot-automatic", "leader-workers/cold-automatic"),
     "手动切换": ("leader-workers/hot-manual", "leader-workers/cold-manual"),
+    # Crash, outage, node failure.
     "崩溃 宕机 节点故障": ("leader-workers/none", "leader-workers/leader-crash", "takeover/", "transactions/"),
+    # Decentralized, leader election.
     "去中心化 选举 选举机制 选主": _ELECTIONS,
+    # Split brain, conflicting data.
     "脑裂 数据冲突 冲突": ("split-brain/",),
+    # Refusing service, majority, minority.
     "拒绝服务 多数派 少数派": ("split-brain/two-three-refuses", "split-brain/two-two-", "split-brain/one-way-refuses"),
+    # The letters of CAP: consistency, availability, partition tolerance.
     "一致性 强一致性 可用性 高可用性 分区容错性 consistence consistency partition-tolerance": ("cap/",),
+    # Network partition, network failure.
     "网络分区 网络故障": ("cap/", "split-brain/", "partial-links/"),
+    # The letters of BASE: basically available, soft state, eventually consistent.
     "基本可用 主要可用 软状态 basically-available soft-state": ("base/", "orders/"),
     "最终一致性 eventually-consistent": ("base/", "orders/", "eventual/", "message-transaction/", "outbox/"),
+    # Distributed transaction.
     "分布式事务": _TRANSACTIONS,
+    # Two-phase commit, transaction manager, resource manager, coordinator.
     "两阶段提交 二阶段提交 事务管理器 本地资源管理器 协调者 调度者": ("two-phase-commit/", "transfers/claim"),
+    # Database.
     "数据库": ("two-phase-commit/postgresql-", "postgresql/", "mariadb/", "galera/"),
+    # Trade, placing an order, order.
     "交易 下单 订单": ("orders/", "base/"),
+    # Transactional message, broker, prepared or half message, checking back, message queue.
     "消息事务 事务消息 消息中间件 预备消息 半消息 回查 消息队列 mq": ("message-transaction/",),
+    # Local transaction, local message table, producer, consumer, periodic scan.
     "本地事务 本地消息表 消息生产方 消息消费方 定时扫描": ("outbox/",),
+    # Retry, sending again, idempotence.
     "重试 重试发送 幂等": ("outbox/lossy", "outbox/no-dedup", "saga/no-idempotence", "two-phase-commit/no-retry"),
+    # Compensation, compensating message, rollback.
     "补偿 业务补偿消息 回滚 compensation": ("outbox/refusals", "saga/"),
+    # Reconciling and correcting accounts.
     "对账 补账 自动对账补账 reconciliation": ("outbox/reconcil",),
+    # A try that comes after its cancel, a cancel without a try, reservation.
     "悬挂 空回滚 预留 try confirm cancel": ("tcc/",),
+    # Consensus, proposal, chosen, and the three roles.
     "共识 提案 选定 提议者 接受者 学习者 角色 proposer acceptor learner": ("paxos/",),
 }
-"""Terms, separated by spaces, and how the names of their experiments begin."""
+"""Terms, separated by spaces, and how the names of their experiments begin. The comments translate the terms."""
 
 
 def experiments_for_term(phrase: str) -> list[str]:
     """Return the built-in experiments for a term of SEARCH_TERMS.
 
     Chinese has no spaces between words, so a Chinese phrase may contain several terms, or be a part of one. The longer
-    term counts: "去中心化" does not find the experiments of "中心化".
+    term counts: "去中心化" (decentralized) does not find the experiments of "中心化" (centralized).
     """
-    terms = [(term, prefixes) for line, prefixes in SEARCH_TERMS.items() for term in line.split()]
+    prefixes_by_term = {term: prefixes for line, prefixes in SEARCH_TERMS.items() for term in line.split()}
     if phrase.isascii():
         wanted = ["-".join(phrase.casefold().split())]
     else:
-        contained = [term for term, _ in terms if term in phrase.casefold()]
-        wanted = [term for term in contained if not any(term != other and term in other for other in contained)]
-        wanted = wanted or [term for term, _ in terms if phrase in term]
-    prefixes = tuple(prefix for term, prefixes in terms if term in wanted for prefix in prefixes)
+        contained = [term for term in prefixes_by_term if term in phrase.casefold()]
+        longest = [term for term in contained if not any(term != other and term in other for other in contained)]
+        wanted = longest or [term for term in prefixes_by_term if phrase in term]
+    prefixes = tuple(prefix for term in wanted for prefix in prefixes_by_term.get(term, ()))
     return [name for name in experiment_names() if name.startswith(prefixes)]

@@ -9,15 +9,12 @@
 `chaosctl run` starts `watch` beside the run if stderr is a terminal. It only reads the state of the `Conductor`, the
 object that drives the run. At the end the display erases itself, so that the report takes its place. Without a
 terminal, `report_slow_start` runs instead.
-
-With `--verbose`, `follow` copies the stderr.log of every node, like `tail -f`, with the node's name before each line.
 """
 
 import sys
 from collections import deque
 from collections.abc import Sequence
 from itertools import combinations
-from pathlib import Path
 
 import trio
 from rich.console import Console, Group
@@ -29,7 +26,6 @@ from chaosctl.reports.formatting import SLICE_LABELS
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.terminal.parts import availability_style
 from chaosctl.runner.conductor import Conductor
-from chaosctl.support.text import escape_controls
 from chaosctl.support.units import NS_PER_S
 
 FRAME_INTERVAL_S = 0.1
@@ -41,11 +37,6 @@ LONG_START_S = 30
 """When to report a slow start. On an idle machine, a silent node times out well before this."""
 
 LABEL_COLUMNS = 15
-
-POLL_INTERVAL_S = 0.1
-
-MAX_READ_BYTES = 1 << 16
-"""Per node and poll, so that a noisy node cannot hold up the run."""
 
 
 async def watch(conductor: Conductor) -> None:
@@ -66,23 +57,6 @@ async def report_slow_start(conductor: Conductor) -> None:
         print(f"Still starting: {_readiness_text(conductor)}.", file=sys.stderr, flush=True)
 
 
-async def follow(conductor: Conductor) -> None:
-    """Copy new lines to our stderr until cancelled, then poll one last time."""
-    logs = []
-    for node in conductor.plan.subject.nodes:
-        path = conductor.members.data_directory(node).parent / "stderr.log"
-        logs.append(_FollowedLog(node, path))
-
-    try:
-        while True:
-            await trio.sleep(POLL_INTERVAL_S)
-            for log in logs:
-                log.print_new_lines()
-    finally:
-        for log in logs:
-            log.print_new_lines()
-
-
 def links_text(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> str:
     """Describe blocked links as a partition, `n1 n2 ╫ n3`, or else one by one. A one-way block is `n1 ↛ n2`."""
     if sides := sides_of(blocked, nodes):
@@ -92,9 +66,6 @@ def links_text(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> str:
     two_way = [f"{left} ╫ {right}" for left, right in pairs if {(left, right), (right, left)} <= blocked]
     one_way = [f"{left} ↛ {right}" for left, right in sorted(blocked) if (right, left) not in blocked]
     return ", ".join(two_way + one_way)
-
-
-# The display.
 
 
 def _readiness_text(conductor: Conductor) -> str:
@@ -188,33 +159,3 @@ class _Screen:
 
 def _line(label: str, text: str = "", style: str = "") -> Text:
     return Text(label.ljust(LABEL_COLUMNS) + text, style=style)
-
-
-# The logs of the nodes.
-
-
-class _FollowedLog:
-    """One node's log file, and the offset up to which it has been printed."""
-
-    def __init__(self, node: str, path: Path) -> None:
-        self._node = node
-        self._path = path
-        self._offset = 0
-
-    def print_new_lines(self) -> None:
-        """Print the complete lines that are new. A line longer than MAX_READ_BYTES is printed in pieces."""
-        try:
-            with self._path.open("rb") as log:
-                log.seek(self._offset)
-                chunk = log.read(MAX_READ_BYTES)
-        except FileNotFoundError:  # The node has not started yet.
-            return
-
-        # The node may be in the middle of a line. We stop after the last newline, and read the rest again next time.
-        end = chunk.rfind(b"\n") + 1
-        if end == 0 and len(chunk) == MAX_READ_BYTES:
-            # One line fills the whole chunk. If we waited for its newline, we would read the same chunk for ever.
-            end = len(chunk)
-        self._offset += end
-        for line in chunk[:end].decode("utf-8", "replace").splitlines():
-            print(f"{self._node}:", escape_controls(line, keep="\t"), file=sys.stderr)
