@@ -54,9 +54,10 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
             yield effects.why  # It says how long chaosctl waited for late duplicates.
         return
 
-    failed_checks = {name for name, check in verdict.checks.items() if check.result == "fail"}
+    failed_checks = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
+    # A service whose traffic is opaque is judged by what its clients saw, against guarantees that chaosctl assumes.
     if not run.recording.info.sees_messages and not effects and not verdict.as_expected:
-        yield from _weaker_promise(run)
+        yield from _weaker_promise(run.recording, failed_checks)
         yield from _undeclared_lease(run, failed_checks)
     if failed_checks:
         yield from _crashed_servers_that_forget(run)
@@ -64,7 +65,7 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
 
     # The check `counter-current` demands that every read is up to date. If it ran, waiting longer is no remedy.
     reads_may_lag = "counter-current" not in verdict.checks
-    if reads_may_lag and failed_checks.intersection(FINAL_READ_CHECKS):
+    if reads_may_lag and any(name in failed_checks for name in FINAL_READ_CHECKS):
         yield from _why_final_reads_were_stale(run)
     yield from _stderr_of_suspects(run, verdict)
 
@@ -108,15 +109,25 @@ def _stderr_of_suspects(run: StoredRun, verdict: VerdictDocument) -> Iterator[st
             yield f"{node} wrote to stderr: {line}"
 
 
-def _weaker_promise(run: StoredRun) -> Iterator[str]:
+def _last_error(run: StoredRun, node: str) -> str | None:
+    """Return the last line of stderr that names an error, or else its last line. Return None if it is empty."""
+    log = safe_join(run.folder, "nodes", node, "stderr.log")
+    lines = [line for line in read_log_tail(log) if line.strip()]
+    if not lines:
+        return None
+    errors = [line for line in lines if ERROR_LINE.search(line)]
+    quoted = errors[-1] if errors else lines[-1]
+    return quoted.strip()[:MAX_LINE_CHARS]
+
+
+def _weaker_promise(recording: Recording, failed_checks: dict[str, CheckResult]) -> Iterator[str]:
     """Suggest the `promise` in `[expect]` that would allow what the first failed check rejected.
 
     A service that fails may simply guarantee less than chaosctl assumes. With a promise such as "eventual", the user
     declares that weaker guarantee, and chaosctl checks it instead.
     """
-    info = run.recording.info
-    failures = run.verdict.checks.items() if run.verdict else ()
-    fitting = (_fitting_promise(run.recording, name, check) for name, check in failures if check.result == "fail")
+    info = recording.info
+    fitting = (_fitting_promise(recording, name, check) for name, check in failed_checks.items())
     name = next(filter(None, fitting), None)
     if name in promises_for(info.workload) and name not in info.promises:
         value = [*info.promises, name] if info.promises else name
@@ -140,7 +151,7 @@ def _fitting_promise(recording: Recording, name: str, check: CheckResult) -> str
     return "eventual" if stale_reads else ""
 
 
-def _undeclared_lease(run: StoredRun, failed_checks: set[str]) -> Iterator[str]:
+def _undeclared_lease(run: StoredRun, failed_checks: dict[str, CheckResult]) -> Iterator[str]:
     """Point out that a lock which expires seems to have two holders, unless the check knows its lease."""
     if "mutual-exclusion" in failed_checks and not run.recording.info.workload_options.get("lease"):
         yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
@@ -165,14 +176,3 @@ def _reads_seq_kv(run: StoredRun, since_ns: int) -> bool:
     """Return whether a node read from Maelstrom's sequentially consistent store."""
     reads = (row for row in run.recording.messages() if row.dest == "seq-kv" and row.type == "read")
     return any(read.time >= since_ns for read in reads)
-
-
-def _last_error(run: StoredRun, node: str) -> str | None:
-    """Return the last line of stderr that names an error, or else its last line. Return None if it is empty."""
-    log = safe_join(run.folder, "nodes", node, "stderr.log")
-    lines = [line for line in read_log_tail(log) if line.strip()]
-    if not lines:
-        return None
-    errors = [line for line in lines if ERROR_LINE.search(line)]
-    quoted = errors[-1] if errors else lines[-1]
-    return quoted.strip()[:MAX_LINE_CHARS]

@@ -1,13 +1,15 @@
-"""Build the `chaosctl run` commands that reports suggest, quoted so that the user can paste them into a shell.
+"""Build the commands that reports suggest, quoted so that the user can paste them into a shell.
 
     chaosctl run --simulate results/two-phase-commit-no-retry/shrink/seed-1.toml
 
-If the user chose another results folder than the default, the command has `--results`, so that the new run goes there
-too.
+If the user chose another results folder than the default, `chaosctl run` gets `--results`, so that the new run goes
+there too.
 """
 
 from pathlib import Path
 
+from chaosctl.analysis.history.files.folder import LATEST_LINK
+from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.support.text import shell_argument
 
 DEFAULT_RESULTS = Path("results")
@@ -28,3 +30,13 @@ def rerun_command(file: str | Path, *options: str) -> str:
     Such a file is always at RESULTS/EXPERIMENT/FOLDER/FILE, so its path tells which results folder the user chose.
     """
     return run_command(file, *options, results=Path(file).parent.parent.parent)
+
+
+def report_command(run: StoredRun, *options: str) -> str:
+    """Return the command that shows a run. It names the experiment if this is its latest run, else the folder."""
+    experiment = run.folder.parent
+    if (experiment / LATEST_LINK).resolve() != run.folder.resolve():
+        target = str(run.folder)
+    else:
+        target = experiment.name if experiment.parent == DEFAULT_RESULTS else str(experiment)
+    return " ".join(["chaosctl report", *options, shell_argument(target)])

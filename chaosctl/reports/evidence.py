@@ -13,7 +13,6 @@ the last finding before the final reads. Those only reveal damage that was done 
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from itertools import zip_longest
 
 import msgspec
 
@@ -23,11 +22,13 @@ from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.files.findings import CheckResult, Evidence
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import end_of_run_ns
-from chaosctl.analysis.history.request_flow import first_request
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.request_flow import RequestFlow, first_request
+from chaosctl.reports.commands import report_command
 from chaosctl.reports.fault_text import list_active_faults
 from chaosctl.reports.formatting import join_nonempty, time_text
 from chaosctl.reports.sequence.scene import scene_of_failure
-from chaosctl.reports.story import failed_checks, run_argument
+from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -64,27 +65,31 @@ def explain_checks(run: StoredRun) -> list[Explanation]:
 
 
 def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
-    recording = run.recording
-    has_failed = check.result == "fail"
-
     # The check `effects` follows a request through an application. A worker may still process the request long after
     # the client has its answer. So the faults and the transcript cover the request's whole path, not one moment.
     flow = None
     with suppress(BadInput):  # A damaged log must not hide the verdict.
-        flow = first_request(recording, check) if name == "effects" and check.evidence else None
+        flow = first_request(run.recording, check) if name == "effects" and check.evidence else None
+
+    has_failed = check.result == "fail"
+    rows = [("expected", _expectation_text(name, check) if has_failed else "")]
+    rows += [("" if number else "evidence", text) for number, text in enumerate(_finding_texts(check.evidence))]
+    rows.append(("fault", _faults_text(run.recording, check, flow)))
+
     if flow is not None:
         command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)
     else:
         command = _next_command(run, check) if has_failed else ""
+    filled_rows = [(label, text) for label, text in rows if text]
+    return Explanation(printable(name), check.result, printable(check.why), filled_rows, command, check)
 
-    rows = [("expected", _expectation_text(name, check))] if has_failed else []
-    rows += zip_longest(["evidence"] if check.evidence else [], _finding_texts(check.evidence), fillvalue="")
-    if recording.faults and any(finding.time_ns or finding.faults for finding in check.evidence):
-        faults = flow.faults if flow and not check.evidence[0].faults else scene_of_failure(recording, check).faults
-        rows.append(("fault", list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))))
-    return Explanation(
-        printable(name), check.result, printable(check.why), [row for row in rows if row[1]], command, check
-    )
+
+def _faults_text(recording: Recording, check: CheckResult, flow: RequestFlow | None) -> str:
+    """List the faults to blame, or return "" if nothing ties the evidence to a fault or a time."""
+    if not recording.faults or not any(finding.time_ns or finding.faults for finding in check.evidence):
+        return ""
+    faults = flow.faults if flow and not check.evidence[0].faults else scene_of_failure(recording, check).faults
+    return list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))
 
 
 def _finding_texts(findings: list[Evidence]) -> Iterator[str]:
@@ -126,7 +131,7 @@ def _next_command(run: StoredRun, check: CheckResult) -> str:
     """
     end_ns = _decisive_ns(run, check.evidence)
     if not end_ns:
-        return f"chaosctl report --html {run_argument(run)}"
+        return report_command(run, "--html")
     earlier_findings = [finding for finding in check.evidence if (finding.time_ns or 0) <= end_ns]
     decisive_operations = max(earlier_findings, key=lambda finding: finding.time_ns or 0).operations
     missed = check.contradiction.missed if check.contradiction else None
@@ -141,4 +146,4 @@ def _transcript_command(run: StoredRun, begin_ns: int, end_ns: int) -> str:
     begin_ns = max(0, min(begin_ns, end_ns - 1))
     from_ms = begin_ns // NS_PER_MS
     to_ms = end_ns // NS_PER_MS + 1
-    return f"chaosctl report --transcript --from {from_ms}ms --to {to_ms}ms {run_argument(run)}"
+    return report_command(run, "--transcript", "--from", f"{from_ms}ms", "--to", f"{to_ms}ms")

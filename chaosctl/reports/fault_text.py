@@ -87,7 +87,7 @@ def fault_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) ->
     are = "is" if is_one else "are"
     match row.kind:
         case "partition":
-            text = "a " + describe_partition(row, all_nodes, leader, subject="partition")
+            text = "a " + _describe_partition(row, all_nodes, leader, subject="partition")
         case "crash":
             crash = "crashes" if is_one else "crash"
             verb = f"{are} stopped with SIGTERM" if details.get("signal") == "TERM" else crash
@@ -110,10 +110,10 @@ def fault_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) ->
             symptom = DISK_FAULT_PHRASES.get(str(details.get("mode")), "fails")
             text = f"the disk of {subject} {symptom}"
         case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
-            text = describe_link_fault(row, all_nodes, leader)
+            text = _describe_link_fault(row, all_nodes, leader)
         case "reset" | "half-open":
             manner = "reset at random" if "probability" in details else row.kind
-            text = f"connections{link_phrase(row, all_nodes, leader)} are {manner}"
+            text = f"connections{_link_phrase(row, all_nodes, leader)} are {manner}"
         case _:
             text = f'the fault "{row.name or row.kind}" is active'
     return printable(text)
@@ -140,7 +140,7 @@ def _list_entry(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -
 
     label = row.kind if row.name in ("", row.kind) else row.kind + printable(f' "{row.name}"')
     if row.kind == "partition":
-        clause = printable(describe_partition(row, all_nodes, leader=None, subject=label))
+        clause = printable(_describe_partition(row, all_nodes, leader=None, subject=label))
     else:
         clause = f"{label}: {fault_clause(row, all_nodes, leader=None)}"
     return clause + _time_phrase(fault, run_end_ns)
@@ -163,16 +163,16 @@ def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
 # Faults on links: delay, loss, duplication, reordering, limit and reset.
 
 
-def describe_link_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
+def _describe_link_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
     """Return a clause that says which messages a fault affects, and how.
 
     It has three parts:
 
         30 % of the "vote" messages    from n1 to the leader    are delayed by 50 ms
-        _messages_phrase               link_phrase              _effect_phrase
+        _messages_phrase               _link_phrase             _effect_phrase
     """
     are = "is" if message_limit(row) == 1 else "are"
-    return f"{_messages_phrase(row)}{link_phrase(row, all_nodes, leader)} {are} {_effect_phrase(row)}"
+    return f"{_messages_phrase(row)}{_link_phrase(row, all_nodes, leader)} {are} {_effect_phrase(row)}"
 
 
 def message_limit(row: FaultRow) -> int | None:
@@ -180,7 +180,7 @@ def message_limit(row: FaultRow) -> int | None:
     return _match_table(row).get("count")
 
 
-def link_phrase(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
+def _link_phrase(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
     """Return who sends and receives the messages of a fault: " from n1 to the leader", " between nodes"."""
     source = _setting(row, "from")
     dest = _setting(row, "to")
@@ -266,7 +266,7 @@ def _name_endpoint(endpoint: object, all_nodes: Sequence[str]) -> str:
 # Partitions.
 
 
-def describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | None, *, subject: str) -> str:
+def _describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | None, *, subject: str) -> str:
     """Return a clause such as "partition isolates n2". `subject` is what the clause calls the partition.
 
     The row of a partition may have a named shape, groups of nodes, or only the blocked links (`cuts`). We describe the

@@ -1,4 +1,4 @@
-"""Format numbers, times, metric names and headlines in the same way for all reports.
+"""Format numbers, times and the names of metrics in the same way for all reports.
 
     value, unit         format_metric (tables)   format_rounded (sentences)
     0.87866, "share"    87.86 %                  87.8 %
@@ -10,10 +10,7 @@ A share is a fraction from 0 to 1. A measured share is always rounded down, so t
 import math
 import re
 from collections.abc import Collection
-from typing import NamedTuple
 
-from chaosctl.reports.symbols import Symbols
-from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 
 SLICE_LABELS = {
@@ -147,33 +144,7 @@ def space_units(durations: str) -> str:
     return re.sub(r"(\d)(?=(ns|us|ms|s|m|h)\b)", r"\1 ", durations)
 
 
-# Headlines and sentences.
-
-
-class Headline(NamedTuple):
-    """The first line of the report of a search, which is a command that makes many runs.
-
-        ✗ FAIL  two-phase-commit-explore  (expected pass)
-
-    These three parts are `label`, `subject` and `expectation`. `verdict` is pass, fail, unknown, or "broken" after an
-    error. The HTML page chooses its colour from it.
-    """
-
-    verdict: str
-    label: str
-    subject: str
-    expectation: str = ""
-
-    def __str__(self) -> str:
-        """Return the line for a terminal."""
-        return f"{self.label}  {self.subject}  {self.expectation}".rstrip()
-
-
-def search_headline(verdict: str, experiment: str, expected: str, symbols: Symbols, *, is_expected: bool) -> Headline:
-    """Return the headline of a sweep or an exploration."""
-    label = "! RUN ERROR" if verdict == "broken" else f"{symbols.verdicts[verdict]} {verdict.upper()}"
-    expectation = as_expected_note(verdict) if is_expected else f"expected {expected}"
-    return Headline(verdict, label, printable(experiment), f"({expectation})")
+# Sentences.
 
 
 def as_expected_note(verdict: str) -> str:

@@ -9,8 +9,8 @@ lines may follow it: operations that were never sent or had to wait for the end 
 spread. Then come the metrics that have a threshold, those that the experiment file lists in `highlight`, and the
 latency if it rose.
 
-A threshold covers the whole run unless it has a scope. A scope
-is a phase (before, during or after the faults), a side of a partition, or one kind of operation.
+A threshold covers the whole run unless it has a scope. A scope is a phase (before, during or after the faults), a side
+of a partition, or one kind of operation.
 """
 
 from collections import Counter
@@ -74,30 +74,26 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
 
 def _metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
     """Format a metric with its threshold, if it has one. Return None if it has no value."""
+    measured = threshold or overall_value(run, name)
+    if measured is None or measured.value is None:
+        return None
     unit = unit_of(run, name)
     notes = []
     if threshold is not None:
-        number = threshold.value
-        is_lower_bound = threshold.is_lower_bound
         notes.append(f"threshold{_scope_phrase(threshold)}: {format_bounds(threshold.min, threshold.max, unit)}")
-    elif (measured := overall_value(run, name)) is not None:
-        number = measured.value
-        is_lower_bound = measured.is_lower_bound
-    else:
-        return None
-    if number is None:
-        return None
     if name == "availability" and not (threshold and _has_scope(threshold)):
         notes.append(_availability_note(run))
     if name == "longest-unavailability":
         notes.append(_outage_note(run, threshold))
-    notes = [join_nonempty("; ", *notes)]
 
-    # A run is disturbed if a busy machine changed its timing. Metrics of time then describe the machine too.
-    if run.verdict is not None and run.verdict.disturbance and depends_on_time(name):
-        notes.insert(0, "disturbed," if any(notes) else "disturbed")
-    prefix = ">= " if is_lower_bound else ""
-    return Highlight(printable(name), prefix + format_rounded(number, unit), printable(join_nonempty(" ", *notes)))
+    value = (">= " if measured.is_lower_bound else "") + format_rounded(measured.value, unit)
+    return Highlight(printable(name), value, printable(_with_warning(run, name, join_nonempty("; ", *notes))))
+
+
+def _with_warning(run: StoredRun, metric: str, note: str) -> str:
+    """Begin a note with "disturbed" if a busy machine changed the timing. Metrics of time then describe it too."""
+    is_disturbed = run.verdict is not None and run.verdict.disturbance and depends_on_time(metric)
+    return join_nonempty(", ", "disturbed", note) if is_disturbed else note
 
 
 def _outage_note(run: StoredRun, threshold: ThresholdResult | None) -> str:
@@ -108,6 +104,24 @@ def _outage_note(run: StoredRun, threshold: ThresholdResult | None) -> str:
     if longest is None or not outage_name(longest):
         return ""
     return f"{outage_name(longest)}, from {time_text(longest.extra['start_ns'])}"
+
+
+def _has_scope(threshold: ThresholdResult) -> bool:
+    """Return whether a threshold covers only one operation (`f`), outcome (`type`), side or phase."""
+    return bool(threshold.f or threshold.type or threshold.side) or threshold.phase in PHASES
+
+
+def _scope_phrase(threshold: ThresholdResult) -> str:
+    """Describe a threshold's scope, such as " on the minority side during faults". Empty for the whole run."""
+    subject = threshold.f or threshold.type
+    subject_phrase = f" for {subject}" if subject else ""
+    side = f"the {threshold.side} side" if threshold.side in ("majority", "minority") else threshold.side
+    side_phrase = f" on {side}" if side else ""
+    phase_phrase = f" {PHASE_LABELS[threshold.phase]}" if threshold.phase in PHASES else ""
+    return subject_phrase + side_phrase + phase_phrase
+
+
+# Special lines.
 
 
 def _waiting_operations(run: StoredRun) -> Iterator[Highlight]:
@@ -129,10 +143,7 @@ def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
         calm = "before" if "before" in latencies else "after"
         if calm in latencies and latencies.get("faults", 0) >= LATENCY_RISE * latencies[calm]:
             note = f"during faults; {calm} {format_rounded(latencies[calm], 'ms')}"
-            is_disturbed = run.verdict is not None and run.verdict.disturbance
-            yield Highlight(
-                name, format_rounded(latencies["faults"], "ms"), f"disturbed, {note}" if is_disturbed else note
-            )
+            yield Highlight(name, format_rounded(latencies["faults"], "ms"), _with_warning(run, name, note))
             return
 
 
@@ -164,19 +175,7 @@ def _stable_latency(run: StoredRun) -> Highlight | None:
     return Highlight("stable-latency", f"{median} ms", note)
 
 
-def _has_scope(threshold: ThresholdResult) -> bool:
-    """Return whether a threshold covers only one operation (`f`), outcome (`type`), side or phase."""
-    return bool(threshold.f or threshold.type or threshold.side) or threshold.phase in PHASES
-
-
-def _scope_phrase(threshold: ThresholdResult) -> str:
-    """Describe a threshold's scope, such as " on the minority side during faults". Empty for the whole run."""
-    subject = threshold.f or threshold.type
-    subject_phrase = f" for {subject}" if subject else ""
-    side = f"the {threshold.side} side" if threshold.side in ("majority", "minority") else threshold.side
-    side_phrase = f" on {side}" if side else ""
-    phase_phrase = f" {PHASE_LABELS[threshold.phase]}" if threshold.phase in PHASES else ""
-    return subject_phrase + side_phrase + phase_phrase
+# The note of the availability line.
 
 
 def _is_in_availability_note(threshold: ThresholdResult) -> bool:

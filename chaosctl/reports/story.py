@@ -10,23 +10,23 @@ An experiment file states which verdict it expects. One that demonstrates a bug 
 that must fail (`violates`). So the opening gives both the verdict and whether it was expected.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
-from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, LATEST_LINK
+from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.verdict.machine import slowdown_advised
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.system_text import system_text
 from chaosctl.reports.causes import likely_causes
-from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
+from chaosctl.reports.commands import report_command, rerun_command
 from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
 from chaosctl.reports.summary import threshold_name, unit_of
-from chaosctl.support.text import plural, printable, shell_argument
+from chaosctl.support.text import plural, printable
 
 MAX_REASONS = 3
 """Reasons for an unknown verdict that a report shows; all are in verdict.json."""
@@ -67,8 +67,8 @@ class Story(msgspec.Struct, frozen=True):
         return "NO VERDICT" if self.verdict == "broken" else printable(self.verdict.upper())
 
 
-def story_of(run: StoredRun, report_option: str = "--html") -> Story:
-    """Return the opening of a run's report. The next step is `chaosctl report` with `report_option`."""
+def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Story:
+    """Return the opening of a run's report. The next step is `chaosctl report` with `report_options`."""
     verdict = run.verdict
     steps = tuple(step_rows(run.recording))
     return Story(
@@ -82,7 +82,7 @@ def story_of(run: StoredRun, report_option: str = "--html") -> Story:
         steps=(HEADINGS, *steps) if steps else (),
         not_tried=tuple(untested_notes(run.recording)),
         metrics=tuple(highlights_of(run)),
-        next_command=_next_command(run, report_option),
+        next_command=_next_command(run, report_options),
     )
 
 
@@ -91,14 +91,6 @@ def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
     checks = run.verdict.checks if run.verdict is not None else {}
     failed = {name: check for name, check in checks.items() if check.result == "fail"}
     return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
-
-
-def run_argument(run: StoredRun) -> str:
-    """Return this run's argument for `chaosctl report`: the experiment if it is the latest run, else its folder."""
-    experiment = run.folder.parent
-    if (experiment / LATEST_LINK).resolve() != run.folder.resolve():
-        return shell_argument(run.folder)
-    return shell_argument(experiment.name if experiment.parent == DEFAULT_RESULTS else experiment)
 
 
 def _expectation(verdict: VerdictDocument | None) -> str:
@@ -123,7 +115,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
 
     match verdict.verdict:
         case "fail":
-            yield from _why_failed(run, list(failed))
+            yield from _why_failed(run, verdict, list(failed))
         case "unknown":
             yield from _why_unknown(verdict)
         case _:
@@ -159,16 +151,15 @@ def _why_unknown(verdict: VerdictDocument) -> Iterator[str]:
         yield f"{more} more {plural(more, 'reason')} in verdict.json."
 
 
-def _why_failed(run: StoredRun, failed: list[str]) -> Iterator[str]:
+def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> Iterator[str]:
     """Explain the first failed check or threshold, and name the others."""
-    assert run.verdict is not None, "only a verdict fails"
-    unmet = [threshold for threshold in run.verdict.thresholds if threshold.result == "fail"]
+    unmet = [threshold for threshold in verdict.thresholds if threshold.result == "fail"]
     if failed:
-        yield printable(f"{failed[0]}: {run.verdict.checks[failed[0]].why}")
+        yield printable(f"{failed[0]}: {verdict.checks[failed[0]].why}")
     elif unmet:
         yield _unmet_threshold(run, unmet[0])
     else:
-        yield printable(run.verdict.why)
+        yield printable(verdict.why)
     names = [*failed, *(f"threshold {threshold.metric}" for threshold in unmet)]
     if others := dict.fromkeys(names[1:]):
         yield printable(f"Also failed: {', '.join(others)}")
@@ -230,7 +221,7 @@ def _first_paragraph(text: str) -> str:
     return printable(" ".join(text.strip().partition("\n\n")[0].split()))
 
 
-def _next_command(run: StoredRun, report_option: str) -> str:
+def _next_command(run: StoredRun, report_options: Sequence[str]) -> str:
     """Return the command that shows more of the report, or that repeats the run more slowly.
 
     If a busy machine left the verdict unknown, the report has nothing more to show. A slower run needs less of the
@@ -240,5 +231,4 @@ def _next_command(run: StoredRun, report_option: str) -> str:
         factor = slowdown_advised(run.recording)
         if factor:
             return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
-    command = f"chaosctl report {report_option}" if report_option else "chaosctl report"
-    return f"{command} {run_argument(run)}"
+    return report_command(run, *report_options)

@@ -13,7 +13,6 @@ is 0 in every phase: a note below the table names such metrics.
 All text is free of control characters, but not yet escaped for HTML or Markdown.
 """
 
-from collections.abc import Iterator, Sequence
 from typing import NamedTuple, get_args
 
 import msgspec
@@ -119,13 +118,13 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     metrics = run.metrics or RunMetrics()
     rows: list[tuple[str, ...]] = []
     zeros: list[str] = []
-    names = _metrics_in_registry_order(metrics) if show_all else main_metrics(run)
-    for name in names:
+    for name in _metrics_in_registry_order(metrics) if show_all else _main_metrics(run):
         metric = metrics[name]
-        values = [value for value in metric.values if not value.f and not value.node]
-        if not show_all:
-            values = [value for value in values if not value.side]
-        for label, cells in _metric_rows(run, name, metric, values, phases):
+        for part, by_phase in _slices_of(metric):
+            if part.side and not show_all:
+                continue
+            label = _row_name(run, name, part)
+            cells = [_format_cell(metric, by_phase.get(phase)) for phase in phases]
             if set(cells) - {"", format_metric(0, metric.unit)}:
                 rows.append((label, *cells))
             elif any(cells) and name != "operations":
@@ -142,7 +141,7 @@ def metrics_title(run: StoredRun) -> str:
     return "metrics (disturbed)" if run.verdict is not None and run.verdict.disturbance else "metrics"
 
 
-def main_metrics(run: StoredRun) -> list[str]:
+def _main_metrics(run: StoredRun) -> list[str]:
     """Return the metrics that a report shows by default: availability, those that the experiment names, then others."""
     metrics = run.metrics or RunMetrics()
     by_importance = ["availability"]
@@ -154,18 +153,20 @@ def main_metrics(run: StoredRun) -> list[str]:
     return available[:MAX_METRICS]
 
 
-def _metric_rows(
-    run: StoredRun, name: str, metric: MeasuredMetric, values: Sequence[MeasuredValue], phases: Sequence[str]
-) -> Iterator[tuple[str, list[str]]]:
-    """Yield a name and a cell per phase for each side and type among the values of one metric."""
-    slices: dict[tuple[str, str], dict[str, MeasuredValue]] = {}
-    for value in values:
-        by_phase = slices.setdefault((value.side, value.type), {})
-        by_phase[value.phase] = value
-    for side, value_type in sorted(slices, key=_slice_order):
-        by_phase = slices[side, value_type]
-        cells = [_format_cell(metric, by_phase.get(phase)) for phase in phases]
-        yield _row_name(run, name, value_type, side), cells
+class _Slice(NamedTuple):
+    side: str
+    type: str
+
+
+def _slices_of(metric: MeasuredMetric) -> list[tuple[_Slice, dict[str, MeasuredValue]]]:
+    """Return each slice with its values by phase. Sort by side, and then results from ok to indeterminate."""
+    slices: dict[_Slice, dict[str, MeasuredValue]] = {}
+    for value in metric.values:
+        if not value.f and not value.node:
+            slices.setdefault(_Slice(value.side, value.type), {})[value.phase] = value
+    ranks = {result: rank for rank, result in enumerate(get_args(Result))}
+    ordered = sorted(slices, key=lambda part: (part.side, ranks.get(part.type, len(ranks))))
+    return [(part, slices[part]) for part in ordered]
 
 
 def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
@@ -174,19 +175,12 @@ def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
     return built_in + user_defined
 
 
-def _row_name(run: StoredRun, metric: str, value_type: str | None, side: str | None) -> str:
+def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
     """Return "operations, failed", "availability in 0.5 s, minority side" or "longest-unavailability (write)"."""
     label = with_deadline(metric, {run.recording.info.timeout})
-    name = ", ".join([label, *(SLICE_LABELS.get(part, part) for part in (value_type, side) if part)])
-    worst = outage_name(overall_value(run, metric, side=side or "")).removesuffix(f", {side} side")
+    name = ", ".join([label, *(SLICE_LABELS.get(word, word) for word in (part.type, part.side) if word)])
+    worst = outage_name(overall_value(run, metric, side=part.side)).removesuffix(f", {part.side} side")
     return printable(f"{name} ({worst})" if worst else name)
-
-
-def _slice_order(side_and_type: tuple[str, str]) -> tuple[str, int]:
-    """Sort by side, and then results from ok to indeterminate. Other types keep their order."""
-    side, value_type = side_and_type
-    results = get_args(Result)
-    return side, results.index(value_type) if value_type in results else len(results)
 
 
 def _format_cell(metric: MeasuredMetric, value: MeasuredValue | None) -> str:

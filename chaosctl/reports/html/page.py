@@ -1,10 +1,9 @@
-"""The HTML page of one run: the verdict, a sequence diagram, charts over time, the evidence, and the metrics.
+"""The HTML page of a run folder.
 
-This module collects the values for templates/run.html.j2, and sets up Jinja for all pages. CSS and JavaScript are
-copied into each page, so that it is a single file.
+For an ordinary run, templates/run.html.j2 shows the verdict, a sequence diagram, charts over time, the evidence, and
+the metrics. If `chaosctl explore` made the run, templates/findings.html.j2 shows a diagram for each bug that it found.
 
-It also renders the page of findings that `chaosctl explore` writes for an application. That page has a sequence diagram
-for each bug that was found.
+This module collects their values. `render_template` copies the CSS and JavaScript into a page, so that it is one file.
 """
 
 from functools import cache
@@ -75,7 +74,7 @@ def drawing_of(recording: Recording, check: CheckResult) -> str | None:
 def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
     scale = Scale(max(1, phases.end_ns))
-    story = story_of(run, report_option="--transcript")
+    story = story_of(run, report_options=["--transcript"])
     title = f"{story.verdict}: {story.name}"
     if run.baseline is not None and run.is_worse:
         title = f"fail: {baseline_text.title(run.baseline)}"

@@ -25,7 +25,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NOT_SENT, Operation
+from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
@@ -79,6 +79,9 @@ MAX_WINDOWS = 300
 OPERATIONS_PER_WINDOW = 3
 
 
+# What all plots share.
+
+
 @dataclass(frozen=True)
 class Scale:
     """Maps the time from 0 to `end_ns` onto the x axis."""
@@ -104,14 +107,25 @@ class Band:
     name: str
     x: float
     width: float
-    kind: str = ""
-    where: str = ""
+    kind: str
+    where: str
 
 
 def fault_bands(phases: Phases, scale: Scale) -> list[Band]:
     """Return a band for each occurrence of a fault within the scale."""
     visible = (fault for fault in phases.faults if fault.start_ns <= scale.end_ns)
     return [_band(fault, scale) for fault in islice(visible, MAX_BANDS)]
+
+
+def _band(fault: FaultPeriod, scale: Scale) -> Band:
+    left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
+    where = affected_nodes(fault.row)
+    name = printable(f"{name_and_kind(fault.row)} {where}")
+    width = round(max(MIN_BAND_WIDTH, right - left), 2)
+    return Band(name=name, x=left, width=width, kind=printable(fault.row.kind), where=printable(where))
+
+
+# The operations as points.
 
 
 @dataclass(frozen=True)
@@ -136,23 +150,6 @@ class LatencyPlot:
     def is_thinned(self) -> bool:
         """Whether some points stand for several operations."""
         return any(len(group.drawn) < group.count for group in self.groups)
-
-
-@dataclass(frozen=True)
-class AvailabilitySpan:
-    """A time span with one availability, from 0 to 1."""
-
-    x: float
-    width: float
-    share: float
-    text: str
-
-
-class AvailabilityRow(NamedTuple):
-    """The availability of one node, or of the whole system, over time."""
-
-    label: str
-    spans: list[AvailabilitySpan]
 
 
 def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
@@ -182,32 +179,6 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
     return LatencyPlot(groups, ticks, timeout_y)
 
 
-def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRow]:
-    """Return availability over time: of the whole system, then of each node that clients use, the worst if many."""
-    calls = workload_calls(recording)
-    used_nodes = {call.invoked.node for call in calls}
-    nodes = [node for node in recording.info.nodes if node in used_nodes]
-
-    # All rows have the same windows, each long enough to hold a few operations of every node.
-    calls_per_node = len(calls) // max(1, len(nodes))
-    ideal_count = max(MIN_WINDOWS, calls_per_node // OPERATIONS_PER_WINDOW)
-    length_ns = _window_length_ns(scale.end_ns, ideal_count)
-    window_count = math.ceil(scale.end_ns / length_ns)
-
-    rows = []
-    for node in nodes:
-        windows = availability_windows(recording, window_count, node=node, length_ns=length_ns)
-        if spans := _availability_spans(windows, scale):
-            rows.append(AvailabilityRow(printable(node), spans))
-    if len(rows) == 1:  # A row for the whole system would repeat it.
-        return rows
-    if len(rows) > MAX_NODES:
-        rows.sort(key=lambda row: _unavailable_area(row.spans), reverse=True)
-
-    windows = availability_windows(recording, window_count, length_ns=length_ns)
-    return [AvailabilityRow("all nodes", _availability_spans(windows, scale)), *rows[:MAX_NODES]]
-
-
 class _Point(NamedTuple):
     x: float
     y: float
@@ -216,7 +187,7 @@ class _Point(NamedTuple):
 
     @property
     def text(self) -> str:
-        return _operation_text(self.call.invoked, self.call.completed) if self.call else "a broker lost this message"
+        return _operation_text(self.call) if self.call else "a broker lost this message"
 
 
 class _LatencyAxis(NamedTuple):
@@ -242,43 +213,18 @@ class _LatencyAxis(NamedTuple):
         """Yield (y, label) for each power of ten."""
         for power in range(self.low_power, self.high_power + 1):
             latency_ns = 10**power
-            if latency_ns < NS_PER_S:
-                yield self.y(latency_ns), f"{latency_ns / NS_PER_MS:g} ms"
-            else:
-                yield self.y(latency_ns), f"{latency_ns / NS_PER_S:g} s"
+            label = f"{latency_ns / NS_PER_MS:g} ms" if latency_ns < NS_PER_S else f"{latency_ns / NS_PER_S:g} s"
+            yield self.y(latency_ns), label
 
 
-def _band(fault: FaultPeriod, scale: Scale) -> Band:
-    left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
-    where = affected_nodes(fault.row)
-    name = printable(f"{name_and_kind(fault.row)} {where}")
-    width = round(max(MIN_BAND_WIDTH, right - left), 2)
-    return Band(name=name, x=left, width=width, kind=printable(fault.row.kind), where=printable(where))
-
-
-def _window_length_ns(end_ns: int, ideal_count: int) -> int:
-    """Return the round length of a window, such as 100 or 250 ms, that gives a count closest to `ideal_count`.
-
-    Faults mostly begin at round times, and a window should begin there too. Suppose that a crash comes at 1 s, and a
-    window lasts from 0.9 s to 1.2 s. Its availability is low, so the outage would seem to begin before the crash.
-    """
-    lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
-    allowed = [length_ns for length_ns in lengths_ns if end_ns / length_ns <= MAX_WINDOWS]
-    return min(allowed, key=lambda length_ns: abs(end_ns / length_ns - ideal_count), default=end_ns)
-
-
-def _unavailable_area(spans: Sequence[AvailabilitySpan]) -> float:
-    """Rate how bad a row is: the width of each span, weighted by the share of its operations that were unavailable."""
-    return sum((1 - span.share) * span.width for span in spans)
-
-
-def _operation_text(invoked: Operation, completed: Operation | None) -> str:
+def _operation_text(call: Call) -> str:
     """Return an operation's tooltip: client, request, node, result and times."""
+    invoked, completed = call.invoked, call.completed
     argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
     request = f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}"
     if completed is None:
         return printable(f"{request}: no answer")
-    if completed.error and completed.error[0] == NOT_SENT:
+    if call.error == NOT_SENT:
         return printable(f"{invoked.f}{argument} for {invoked.node} was not sent, {time_text(invoked.time)}")
 
     answer = completed.error if completed.error else completed.value
@@ -317,6 +263,68 @@ def _thin_out(points: list[_Point]) -> list[_Point]:
         remaining = list(by_cell.values())
         cell_size *= CELL_GROWTH
     return remaining
+
+
+# Availability over time.
+
+
+@dataclass(frozen=True)
+class AvailabilitySpan:
+    """A time span with one availability, from 0 to 1."""
+
+    x: float
+    width: float
+    share: float
+    text: str
+
+
+class AvailabilityRow(NamedTuple):
+    """The availability of one node, or of the whole system, over time."""
+
+    label: str
+    spans: list[AvailabilitySpan]
+
+
+def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRow]:
+    """Return availability over time: of the whole system, then of each node that clients use, the worst if many."""
+    calls = workload_calls(recording)
+    used_nodes = {call.invoked.node for call in calls}
+    nodes = [node for node in recording.info.nodes if node in used_nodes]
+
+    # All rows have the same windows, each long enough to hold a few operations of every node.
+    calls_per_node = len(calls) // max(1, len(nodes))
+    ideal_count = max(MIN_WINDOWS, calls_per_node // OPERATIONS_PER_WINDOW)
+    length_ns = _window_length_ns(scale.end_ns, ideal_count)
+    window_count = math.ceil(scale.end_ns / length_ns)
+
+    rows = []
+    for node in nodes:
+        windows = availability_windows(recording, window_count, node=node, length_ns=length_ns)
+        if spans := _availability_spans(windows, scale):
+            rows.append(AvailabilityRow(printable(node), spans))
+    if len(rows) == 1:  # A row for the whole system would repeat it.
+        return rows
+    if len(rows) > MAX_NODES:
+        rows.sort(key=lambda row: _unavailable_area(row.spans), reverse=True)
+
+    windows = availability_windows(recording, window_count, length_ns=length_ns)
+    return [AvailabilityRow("all nodes", _availability_spans(windows, scale)), *rows[:MAX_NODES]]
+
+
+def _window_length_ns(end_ns: int, ideal_count: int) -> int:
+    """Return the round length of a window, such as 100 or 250 ms, that gives a count closest to `ideal_count`.
+
+    Faults mostly begin at round times, and a window should begin there too. Suppose that a crash comes at 1 s, and a
+    window lasts from 0.9 s to 1.2 s. Its availability is low, so the outage would seem to begin before the crash.
+    """
+    lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
+    allowed = [length_ns for length_ns in lengths_ns if end_ns / length_ns <= MAX_WINDOWS]
+    return min(allowed, key=lambda length_ns: abs(end_ns / length_ns - ideal_count), default=end_ns)
+
+
+def _unavailable_area(spans: Sequence[AvailabilitySpan]) -> float:
+    """Rate how bad a row is: the width of each span, weighted by the share of its operations that were unavailable."""
+    return sum((1 - span.share) * span.width for span in spans)
 
 
 def _availability_spans(windows: Sequence[Window], scale: Scale) -> list[AvailabilitySpan]:

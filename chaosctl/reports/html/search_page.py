@@ -18,9 +18,9 @@ from urllib.parse import quote
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, write_text
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.reports.formatting import Headline
 from chaosctl.reports.html.page import render, render_template, tone_of
 from chaosctl.reports.html.plots import Band, Scale
+from chaosctl.reports.searches import Headline
 
 MAX_ROWS = 300
 """Per table or chart. The JSON document has all rows."""

@@ -9,7 +9,6 @@ It is rendered from the sweep's JSON document. From the top, it has:
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any
 
 from chaosctl.analysis.history.files.search_documents import SweepDocument
 from chaosctl.reports.html.search_page import (
@@ -63,7 +62,7 @@ def _undecided_table(document: SweepDocument) -> Table:
     return Table("Seeds without a verdict", ("number", "seeds", "reason"), rows)
 
 
-def _metric_tables(metrics: Mapping[str, Mapping[str, Any]]) -> Iterator[Table]:
+def _metric_tables(metrics: Mapping[str, sweep_text.Spread]) -> Iterator[Table]:
     """Yield the spread of the main metrics, and that of the others."""
     main_keys = sweep_text.main_metrics(metrics)
     other_keys = [key for key in metrics if sweep_text.is_shown_in_html(key) and key not in main_keys]

@@ -1,1 +1,60 @@
-"""The results of searches and of comparisons with a baseline, as text."""
+"""The results of searches as text, one module per command. A search makes many runs, as a sweep does.
+
+Most are rendered from the document that `--json` prints, and the HTML pages reuse their sentences and rows. This module
+has what they share: the headline, and the metrics that they show by default.
+"""
+
+from typing import NamedTuple
+
+from chaosctl.reports.formatting import as_expected_note
+from chaosctl.reports.symbols import Symbols
+from chaosctl.support.text import printable
+
+CLIENT_METRICS = (
+    "availability",
+    "latency-p50",
+    "latency-p95",
+    "throughput",
+    "longest-unavailability",
+    "recovery-time",
+    "lost-writes",
+    "stale-reads",
+    "convergence-time",
+)
+"""Metrics from the clients' history. Every table has those that were measured, whatever the system."""
+
+INTERNAL_METRICS = (
+    "conflicting-writes",
+    "damaging-writes",
+    "tasks-repeated",
+    "in-doubt-time",
+    "takeover-time",
+    "messages-per-operation",
+)
+"""Metrics that need a view into the system. A short comparison has only those in which its variants differ."""
+
+
+class Headline(NamedTuple):
+    """The first line of the report of a search.
+
+        ✗ FAIL  two-phase-commit-explore  (expected pass)
+
+    These three parts are `label`, `subject` and `expectation`. `verdict` is pass, fail, unknown, or "broken" after an
+    error. The HTML page chooses its colour from it.
+    """
+
+    verdict: str
+    label: str
+    subject: str
+    expectation: str = ""
+
+    def __str__(self) -> str:
+        """Return the line for a terminal."""
+        return f"{self.label}  {self.subject}  {self.expectation}".rstrip()
+
+
+def search_headline(verdict: str, experiment: str, expected: str, symbols: Symbols, *, is_expected: bool) -> Headline:
+    """Return the headline of a sweep or an exploration."""
+    label = "! RUN ERROR" if verdict == "broken" else f"{symbols.verdicts[verdict]} {verdict.upper()}"
+    expectation = as_expected_note(verdict) if is_expected else f"expected {expected}"
+    return Headline(verdict, label, printable(experiment), f"({expectation})")

@@ -18,8 +18,6 @@ side of a partition, by outcome or by operation. Each such measurement is a slic
 `table_rows` chooses the rows and formats their cells, for text, Markdown and HTML.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from textwrap import wrap
 from typing import NamedTuple
@@ -37,37 +35,14 @@ from chaosctl.reports.ci import markdown
 from chaosctl.reports.formatting import (
     PHASE_LABELS,
     SLICE_LABELS,
-    Headline,
     format_compared,
     join_nonempty,
     with_deadline,
 )
+from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline
 from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import align_table, printable
-
-CLIENT_METRICS = (
-    "availability",
-    "latency-p50",
-    "latency-p95",
-    "throughput",
-    "longest-unavailability",
-    "recovery-time",
-    "lost-writes",
-    "stale-reads",
-    "convergence-time",
-)
-"""Metrics from the clients' history. Every table has those that were measured, whatever the system."""
-
-INTERNAL_METRICS = (
-    "conflicting-writes",
-    "damaging-writes",
-    "tasks-repeated",
-    "in-doubt-time",
-    "takeover-time",
-    "messages-per-operation",
-)
-"""Metrics that need a view into the system. Without details, a table has them only if the variants differ in them."""
 
 METRICS_SHOWN_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
 """Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
@@ -103,9 +78,26 @@ class _Cell(NamedTuple):
     value: str = ""
     change: str = ""
     """The difference from the first column, its confidence interval, and "better" or "worse" if it is significant."""
+    is_lower_bound: bool = False
+    lacks_seeds: bool = False
+    """The legend explains these two, whose marks are part of `value`."""
 
 
 NOT_MEASURED = _Cell("-")
+
+
+class Row(NamedTuple):
+    """A table row. One without cells is the heading of a section."""
+
+    label: str
+    cells: Sequence[_Cell] = ()
+    section: str | None = None
+    """The label of the heading that this row is below."""
+
+    @property
+    def texts(self) -> list[str]:
+        """The cells without alignment."""
+        return [join_nonempty(" ", cell.value, cell.change) for cell in self.cells]
 
 
 def render(
@@ -185,9 +177,9 @@ def legend(document: CompareDocument, table: Sequence[Row], last_sentence: str) 
         notes.append(f"Each value is the median of {document['seeds']} seeds.")
     if NOT_MEASURED in cells:
         notes.append("-: not measured.")
-    if any(cell.value.endswith("]") for cell in cells):
+    if any(cell.lacks_seeds for cell in cells):
         notes.append("[n]: only n seeds have a value.")
-    if any(cell.value.startswith(">=") for cell in cells):
+    if any(cell.is_lower_bound for cell in cells):
         notes.append(">=: a lower bound.")
     return join_nonempty(" ", *notes, last_sentence)
 
@@ -202,16 +194,16 @@ def select_metrics(document: CompareDocument, metrics: Collection[str]) -> Itera
     """
     metric_slices = document["metrics"]
     if metrics:
-        for metric_slice in metric_slices:
-            if metric_slice["metric"] in metrics and set(metric_slice["slice"]) <= SHOWN_SLICES:
-                yield metric_slice
-    else:
-        for metric in dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]]):
-            yield from _main_slices(metric, metric_slices)
+        yield from (one for one in metric_slices if one["metric"] in metrics and set(one["slice"]) <= SHOWN_SLICES)
+        return
+    for metric in dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]]):
+        yield from _main_slices(metric, metric_slices)
 
 
-def is_worth_showing(metric_slice: ComparedMetric) -> bool:
-    """Return whether a metric is worth a row: it is a common one, its medians differ, or there is only one column."""
+def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) -> bool:
+    """Return whether a metric is highlighted or common, its medians differ, or there is only one column."""
+    if metric_slice["metric"] in highlight:
+        return True
     medians = [value["median"] if value else None for value in metric_slice["values"]]
     if all(median is None for median in medians):
         return False
@@ -246,9 +238,7 @@ def table_rows(
 
     metric_slices = list(select_metrics(document, metrics))
     if not metrics and not details:
-        metric_slices = [
-            one for one in metric_slices if one["metric"] in document["highlight"] or is_worth_showing(one)
-        ]
+        metric_slices = [one for one in metric_slices if _is_worth_showing(one, document["highlight"])]
     for phase, title in PHASE_LABELS.items():
         in_phase = [metric_slice for metric_slice in metric_slices if metric_slice["phase"] == phase]
         if in_phase:
@@ -266,43 +256,6 @@ def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) 
         return with_deadline(metric, {column["deadline"] for column in columns})
     slices = [SLICE_LABELS.get(part, printable(part)) for part in metric_slice["slice"]]
     return ", ".join([metric, *slices])
-
-
-class Row(NamedTuple):
-    """A table row. One without cells is the heading of a section."""
-
-    label: str
-    cells: Sequence[_Cell] = ()
-    section: str | None = None
-    """The label of the heading that this row is below."""
-
-    @property
-    def texts(self) -> list[str]:
-        """The cells without alignment."""
-        return [join_nonempty(" ", *cell) for cell in self.cells]
-
-
-def _table_lines(
-    rows: Sequence[Row], labels: Sequence[Sequence[LabelPart]], width: int, *, repeat_first_column: bool
-) -> Iterator[str]:
-    """Yield the table in blocks that fit `width`, each below an empty line. `labels` has the label of each column.
-
-        nodes            3     5
-        verdict       pass  pass
-        availability  98 %  91 % -7.0pp [-8.1 -5.9] worse
-
-    A table that is too wide is split into blocks of columns, one below the other.
-    """
-    rows = [*_header_rows(labels), *rows]
-    repeated = [0] if repeat_first_column else []
-    block: list[int] = []
-    for column in range(len(labels)):
-        # A block needs one column besides the repeated ones, even if that makes it too wide.
-        if len(block) > len(repeated) and max(map(len, _block_lines(rows, [*block, column]))) > width:
-            yield from ("", *_block_lines(rows, block))
-            block = list(repeated)
-        block.append(column)
-    yield from ("", *_block_lines(rows, block))
 
 
 def _verdict_cell(column: ColumnSummary) -> _Cell:
@@ -337,21 +290,20 @@ def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> _Cell:
     return _Cell(column["expected"], "" if verdict == "pass" else symbols.verdicts[verdict])
 
 
-# Cells.
+# The cell of a metric.
 
 
 def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> _Cell:
     """Format one column's value of a metric, and with `details` its difference. `seeds` is how many seeds ran."""
     if value is None:
         return NOT_MEASURED
-    prefix = ">= " if value["at_least"] else ""
-    suffix = f" [{value['seeds']}]" if value["seeds"] < seeds else ""
-    median = prefix + format_compared(value["median"], unit) + suffix
-    if not details or "difference" not in value:
-        return _Cell(median)
-    return _Cell(
-        median, join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
-    )
+    is_lower_bound, lacks_seeds = value["at_least"], value["seeds"] < seeds
+    prefix = ">= " if is_lower_bound else ""
+    suffix = f" [{value['seeds']}]" if lacks_seeds else ""
+    change = ""
+    if details and "difference" in value:
+        change = join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
+    return _Cell(prefix + format_compared(value["median"], unit) + suffix, change, is_lower_bound, lacks_seeds)
 
 
 def _format_interval(value: ColumnValue, unit: str) -> str:
@@ -394,6 +346,32 @@ def _format_signed(number: float) -> str:
     if abs(number) < 0.05:
         return "~0"
     return f"{number:+.1f}" if abs(number) < 9.95 else f"{number:+,.0f}"
+
+
+# The layout in a terminal.
+
+
+def _table_lines(
+    rows: Sequence[Row], labels: Sequence[Sequence[LabelPart]], width: int, *, repeat_first_column: bool
+) -> Iterator[str]:
+    """Yield the table in blocks that fit `width`, each below an empty line. `labels` has the label of each column.
+
+        nodes            3     5
+        verdict       pass  pass
+        availability  98 %  91 % -7.0pp [-8.1 -5.9] worse
+
+    A table that is too wide is split into blocks of columns, one below the other.
+    """
+    rows = [*_header_rows(labels), *rows]
+    repeated = [0] if repeat_first_column else []
+    block: list[int] = []
+    for column in range(len(labels)):
+        # A block needs one column besides the repeated ones, even if that makes it too wide.
+        if len(block) > len(repeated) and max(map(len, _block_lines(rows, [*block, column]))) > width:
+            yield from ("", *_block_lines(rows, block))
+            block = list(repeated)
+        block.append(column)
+    yield from ("", *_block_lines(rows, block))
 
 
 def _header_rows(labels: Sequence[Sequence[LabelPart]]) -> Iterator[Row]:

@@ -26,7 +26,7 @@ from chaosctl.analysis.history.files.exploration import ApplicationExploration, 
 from chaosctl.experiment.validation.effects import MISSING_REASON
 from chaosctl.experiment.values import toml_text
 from chaosctl.reports.commands import rerun_command
-from chaosctl.reports.formatting import Headline, search_headline
+from chaosctl.reports.searches import Headline, search_headline
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import Symbols

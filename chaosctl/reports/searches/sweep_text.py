@@ -14,7 +14,7 @@ and options.
 Metrics are keyed by name, phase and slice: "availability/faults/majority" is the availability during faults on the
 majority side of a partition. The phase "all" is the whole run.
 
-This module also renders the result of `--check-determinism`, which runs each seed twice.
+With `--check-determinism`, each seed runs twice, and the report only says where two such runs differ.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -24,12 +24,15 @@ from typing import Any
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.formatting import Headline, format_metric, search_headline
-from chaosctl.reports.searches.compare_text import CLIENT_METRICS, INTERNAL_METRICS
+from chaosctl.reports.formatting import format_metric
+from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
+
+Spread = Mapping[str, Any]
+"""One metric over all seeds: its "unit", and its value at each of the QUANTILES."""
 
 NARROW_QUANTILES = ("min", "median", "max")
 """The columns of the metrics table if not all fit."""
@@ -144,52 +147,6 @@ def seed_list(group: SeedGroup) -> str:
     return ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
 
 
-def main_metrics(metrics: Collection[str]) -> list[str]:
-    """Select the whole-run keys of the default metrics, in display order."""
-    keys = [f"{metric}/all" for metric in CLIENT_METRICS + INTERNAL_METRICS]
-    return [key for key in keys if key in metrics]
-
-
-def is_shown_in_html(key_text: str) -> bool:
-    """Return whether the HTML report shows this key: a metric of the whole run, or of a partition's side."""
-    key = MetricKey.parse(key_text)
-    if key.phase != "all":
-        return key.phase == "faults" and key.slices in (("majority",), ("minority",))
-    if key.metric == "operations":
-        return len(key.slices) == 1  # Operations are always split by outcome.
-    return not key.slices
-
-
-def metric_rows(
-    metrics: Mapping[str, Mapping[str, Any]], keys: Collection[str], quantiles: Sequence[str] = QUANTILES
-) -> list[list[str]]:
-    """Return the headings, and a row for each of the metrics `keys`. A metric has a "unit" and all QUANTILES."""
-    rows = [["metrics", *quantiles]]
-    for key in keys:
-        metric = metrics[key]
-        if not _is_always_zero(metric):
-            rows.append([_metric_label(key), *(format_metric(metric[name], metric["unit"]) for name in quantiles)])
-    return rows
-
-
-def _is_always_zero(metric: Mapping[str, Any]) -> bool:
-    """Return whether a metric was 0 with every seed. It then gets no row."""
-    return all(metric[quantile] == 0 for quantile in QUANTILES)
-
-
-def zeros_note(metrics: Mapping[str, Mapping[str, Any]], keys: Collection[str]) -> str:
-    """Name those of the metrics `keys` that get no row, or return ""."""
-    labels = [_metric_label(key) for key in keys if _is_always_zero(metrics[key])]
-    return f"Zero with every seed: {', '.join(labels)}." if labels else ""
-
-
-def _metric_label(key_text: str) -> str:
-    """Turn a key such as "availability/faults/majority" into a row label."""
-    key = MetricKey.parse(key_text)
-    phase = [] if key.phase == "all" else [key.phase]
-    return printable(" ".join([key.metric, *phase, *key.slices]))
-
-
 def _overall_verdict(document: SweepDocument) -> str:
     if document["died"] or document["broken"]:
         return "broken"
@@ -224,7 +181,61 @@ def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
         yield f"  seed {seed}: {printable(why, width - 10)}"
 
 
-def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iterator[str]:
+def _format_rate(share: float) -> str:
+    digits = 2 if share < 0.995 else 3  # With two digits, 100 would be 1e+02.
+    return f"{100 * share:.{digits}g} %"
+
+
+# The table of metrics.
+
+
+def main_metrics(metrics: Collection[str]) -> list[str]:
+    """Select the whole-run keys of the default metrics, in display order."""
+    keys = [f"{metric}/all" for metric in CLIENT_METRICS + INTERNAL_METRICS]
+    return [key for key in keys if key in metrics]
+
+
+def is_shown_in_html(key_text: str) -> bool:
+    """Return whether the HTML report shows this key: a metric of the whole run, or of a partition's side."""
+    key = MetricKey.parse(key_text)
+    if key.phase != "all":
+        return key.phase == "faults" and key.slices in (("majority",), ("minority",))
+    if key.metric == "operations":
+        return len(key.slices) == 1  # Operations are always split by outcome.
+    return not key.slices
+
+
+def metric_rows(
+    metrics: Mapping[str, Spread], keys: Collection[str], quantiles: Sequence[str] = QUANTILES
+) -> list[list[str]]:
+    """Return the headings, and a row for each of the metrics `keys`."""
+    rows = [["metrics", *quantiles]]
+    for key in keys:
+        metric = metrics[key]
+        if not _is_always_zero(metric):
+            rows.append([_metric_label(key), *(format_metric(metric[name], metric["unit"]) for name in quantiles)])
+    return rows
+
+
+def _is_always_zero(metric: Spread) -> bool:
+    """Return whether a metric was 0 with every seed. It then gets no row."""
+    return all(metric[quantile] == 0 for quantile in QUANTILES)
+
+
+def zeros_note(metrics: Mapping[str, Spread], keys: Collection[str]) -> str:
+    """Name those of the metrics `keys` that get no row, or return ""."""
+    labels = [_metric_label(key) for key in keys if _is_always_zero(metrics[key])]
+    return f"Zero with every seed: {', '.join(labels)}." if labels else ""
+
+
+def _metric_label(key_text: str) -> str:
+    """Turn a key such as "availability/faults/majority" into a row label."""
+    key = MetricKey.parse(key_text)
+    phase = [] if key.phase == "all" else [key.phase]
+    return printable(" ".join([key.metric, *phase, *key.slices]))
+
+
+def _metrics_table(metrics: Mapping[str, Spread], width: int) -> Iterator[str]:
     """Yield a table of the main metrics."""
     keys = main_metrics(metrics)
     if not keys:
@@ -244,8 +255,3 @@ def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iter
 def _is_for_whole_run(key_text: str) -> bool:
     key = MetricKey.parse(key_text)
     return key.phase == "all" and not key.slices
-
-
-def _format_rate(share: float) -> str:
-    digits = 2 if share < 0.995 else 3  # With two digits, 100 would be 1e+02.
-    return f"{100 * share:.{digits}g} %"

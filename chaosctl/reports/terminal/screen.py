@@ -121,7 +121,7 @@ class _Section(NamedTuple):
 
 
 def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Section]:
-    story = story_of(run, report_option="")
+    story = story_of(run, report_options=())
     yield _Section(_Priority.VERDICT, [headline(story, symbols)])
     yield _Section(_Priority.REASONS, _sentence_versions(story.reasons, width))
     yield _Section(_Priority.TESTED, [paragraph_of(f"Tested: {story.tested}", width)])
