@@ -246,7 +246,7 @@ def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[_
     if measured is None or not measured.value:
         return
     calls_by_row = {row.index: call for call in calls_of(run.recording) for row in call.rows}
-    for write in lost_writes(run.recording).writes:
+    for write in sorted(lost_writes(run.recording).writes, key=lambda write: (write.time_ns, write.row_index or 0)):
         if write.row_index is None:
             yield _Point(scale.x(write.time_ns), TOP_Y, None)
         else:
