@@ -90,14 +90,12 @@ def check(
         raise BadInput(f"{flags} only apply to files with a history. For a run, the experiment defines this.")
 
     output = _CheckOutput(as_json=as_json, svg_file=svg)
-    for name in history_files:  # One at a time: many large ones do not fit into memory together.
+    for name in [*history_files, *run_names]:  # One at a time: many large ones do not fit into memory together.
         try:
-            output.add_history(check_history(Path(name), options))
-        except BadInput as error:
-            output.add_error(name, error)
-    for name in run_names:
-        try:
-            output.add_run(_check_run(name, results, write=write))
+            if name in history_files:
+                output.add_history(check_history(Path(name), options))
+            else:
+                output.add_run(_check_run(name, results, write=write))
         except BadInput as error:
             output.add_error(name or str(results), error)
     raise typer.Exit(output.finish())
@@ -140,10 +138,8 @@ class _CheckOutput:
 
     def _draw_first_counterexample(self, recording: Recording, checks: dict[str, CheckResult]) -> None:
         """Keep a drawing for --svg, unless an earlier check has given one. Not every result can be drawn."""
-        if self._svg_file is None:
-            return
         for result in checks.values():
-            if self._drawing is None:
+            if self._svg_file and self._drawing is None:
                 self._drawing = drawing_of(recording, result)
 
 
@@ -154,24 +150,14 @@ def _is_history(path: Path) -> bool:
     return path.suffix in HISTORY_SUFFIXES
 
 
-def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
-    """Check a run, by default the newest. With `write`, save the new verdict and metrics in its folder."""
-    names = [] if name == NEWEST_RUN else [name]
-    run = _reevaluate(find_runs(names, results)[0])
-    if write:
-        assert run.metrics is not None, "the run was just measured"
-        write_json(run.folder / METRICS_FILE, run.metrics.as_json())
-        write_json(run.folder / VERDICT_FILE, run.verdict)
-    return run
-
-
 @showing_progress()
-def _reevaluate(folder: Path) -> StoredRun:
-    """Read a run and recompute its metrics and verdict. Raises BadInput if it cannot be read."""
+def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
+    """Recompute the metrics and verdict of a run, and with `write` save them. Raises BadInput if it cannot be read."""
     from chaosctl.analysis.metrics import measure_all  # noqa: PLC0415 - slow to import.
     from chaosctl.runner.subjects import subject_of  # noqa: PLC0415 - slow to import.
     from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415 - slow to import.
 
+    folder = find_runs([] if name == NEWEST_RUN else [name], results)[0]
     if read_exploration(folder):  # Its verdict also rests on the trials that were planned, and on their repetitions.
         raise BadInput(f"{folder}: an exploration cannot be checked again. Use `chaosctl report`, or explore again.")
     run = read_run(folder)
@@ -179,6 +165,9 @@ def _reevaluate(folder: Path) -> StoredRun:
     subject = subject_of(experiment)
     metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)
+    if write:
+        write_json(folder / METRICS_FILE, metrics.as_json())
+        write_json(folder / VERDICT_FILE, verdict)
     return replace(run, verdict=verdict, metrics=metrics)
 
 

@@ -38,7 +38,7 @@ from chaosctl.search.compare import (
 from chaosctl.search.compare_columns import ColumnSpec, list_columns
 from chaosctl.search.compare_document import as_document, describe_regressions, exit_code_of_regressions
 from chaosctl.search.dask_pool import simulation_pool
-from chaosctl.support.errors import BadInput, Diagnostic, ExitCode
+from chaosctl.support.errors import BadInput, Diagnostic, ExitCode, resolve_all
 from chaosctl.support.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
@@ -92,7 +92,7 @@ def compare(
     if as_json and as_markdown:
         raise BadInput("choose --json or --markdown, not both.")
     metrics = metrics or []
-    _require_known_metrics(metrics)
+    resolve_all(_require_known_metric, metrics)
     has_other_columns = len(experiments) > 1 or broken or vary
     if commands and (len(commands) == 1 or has_other_columns):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
@@ -153,14 +153,9 @@ def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequ
     report_to_github(annotations, compare_text.render_markdown(document, metrics, details=True))
 
 
-def _require_known_metrics(names: Sequence[str]) -> None:
-    diagnostics = [
-        diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))
-        for name in names
-        if name not in METRICS and not is_user_file(name)
-    ]
-    if diagnostics:
-        raise BadInput(diagnostics)
+def _require_known_metric(name: str) -> None:
+    if name not in METRICS and not is_user_file(name):
+        raise BadInput([diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))])
 
 
 def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:

@@ -21,6 +21,7 @@ from chaosctl.cli.entries import (
     WorkloadEntry,
 )
 from chaosctl.cli.output import terminal_width
+from chaosctl.reports.formatting import first_paragraph
 
 MAX_COLUMNS = 120
 INDENT = "  "
@@ -35,8 +36,7 @@ def entry_lines(entries: Sequence[Entry]) -> str:
     for entry in entries:
         marker = "*" if entry.name in starting_points else " "
         name = f"{marker} {entry.name:<{label_width}}  "
-        first_paragraph = entry.text.partition("\n\n")[0]
-        text = " ".join(first_paragraph.split())
+        text = first_paragraph(entry.text)
         if sys.stdout.isatty():
             text = shorten(text, width - len(name), placeholder=" ...")
         lines.append(name + text)

@@ -15,7 +15,7 @@ from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, safe_join, 
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
-from chaosctl.cli.output import print_json, stdout_symbols, terminal_width, write_page
+from chaosctl.cli.output import print_document, write_page
 from chaosctl.cli.progress import searching
 from chaosctl.cli.report import print_run
 from chaosctl.experiment.library import find_experiment
@@ -120,10 +120,7 @@ def _show_findings(folder: Path, *, as_json: bool, as_html: bool) -> None:
 
 def _show_schedules(document: ExploreDocument, results: Path, *, as_json: bool, as_html: bool) -> None:
     """Show the exploration of a pattern."""
-    if as_json:
-        print_json(document)
-    else:
-        typer.echo(explore_text.render(document, stdout_symbols(), terminal_width()) + "\n")
+    print_document(document, explore_text.render, as_json=as_json)
     if as_html:
         from chaosctl.reports.html.explore_page import explore_page  # noqa: PLC0415 - slow to import.
 

@@ -13,7 +13,7 @@ import re
 from collections.abc import Collection
 from enum import StrEnum
 from itertools import chain
-from textwrap import wrap
+from textwrap import TextWrapper
 from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
@@ -149,13 +149,8 @@ def _overview() -> list[str]:
     ]
     for group, names in groups.items():
         label = f"  {group:<14}"
-        lines += wrap(
-            ", ".join(names),
-            width=OVERVIEW_WIDTH,
-            initial_indent=label,
-            subsequent_indent=" " * len(label),
-            break_on_hyphens=False,
-        )
+        wrapper = TextWrapper(OVERVIEW_WIDTH, label, subsequent_indent=" " * len(label), break_on_hyphens=False)
+        lines += wrapper.wrap(", ".join(names))
     lines += [_overview_row(kind, line.names, line.text()) for kind, line in OVERVIEW.items()]
     lines += [
         "",

@@ -10,13 +10,16 @@ at that line of the file. The *job summary* is Markdown that GitHub shows on the
 import os
 import shutil
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 import typer
 
 from chaosctl.reports.symbols import Symbols, symbols_for
+
+Document = TypeVar("Document", bound=Mapping[str, object])
 
 MIN_COLUMNS = 60
 
@@ -27,6 +30,14 @@ SCHEMA_VERSION = 1
 def print_json(document: Mapping[str, object]) -> None:
     """Print a document as one line of JSON, with the schema version."""
     typer.echo(msgspec.json.encode({"schema": SCHEMA_VERSION} | dict(document)).decode())
+
+
+def print_document(document: Document, render: Callable[[Document, Symbols, int], str], *, as_json: bool) -> None:
+    """Print the result of a search: as JSON, or as the text that `render` makes for the width of the terminal."""
+    if as_json:
+        print_json(document)
+    else:
+        typer.echo(render(document, stdout_symbols(), terminal_width()) + "\n")
 
 
 def stdout_symbols() -> Symbols:

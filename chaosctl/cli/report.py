@@ -12,7 +12,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
+from chaosctl.analysis.history.files.exploration import read_exploration
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, JUNIT_FILE, create_run_folder, write_text
 from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
@@ -92,8 +92,12 @@ def print_run(
     # `chaosctl explore` leaves its findings in the folder of an application's run. They replace the usual report,
     # except with --markdown or --all.
     exploration = None if as_markdown or show_all else read_exploration(folder)
-    if exploration:
-        _print_exploration(exploration, folder, as_json=as_json)
+    if exploration and as_json:
+        print_json(msgspec.to_builtins(exploration))
+    elif exploration:
+        from chaosctl.reports.searches import findings_text  # noqa: PLC0415 - slow to import.
+
+        typer.echo(findings_text.render(exploration, folder, stdout_symbols(), terminal_width()))
     elif as_json:
         from chaosctl.reports.ci import document  # noqa: PLC0415 - slow to import.
 
@@ -125,15 +129,6 @@ def _print_transcripts(folders: list[Path], start: str | None, end: str | None) 
     for folder in folders:
         for line in transcript(read_run(folder), start_ns, end_ns):
             typer.echo(line)
-
-
-def _print_exploration(exploration: ApplicationExploration, folder: Path, *, as_json: bool) -> None:
-    from chaosctl.reports.searches import findings_text  # noqa: PLC0415 - slow to import.
-
-    if as_json:
-        print_json(msgspec.to_builtins(exploration))
-    else:
-        typer.echo(findings_text.render(exploration, folder, stdout_symbols(), terminal_width()))
 
 
 def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:

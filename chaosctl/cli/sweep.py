@@ -5,9 +5,8 @@ with saved results come before the first sweep. With --check-determinism, there 
 instead, and the two runs must be the same.
 """
 
-from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -18,10 +17,8 @@ from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBase
 from chaosctl.cli.output import (
     file_for_github,
     in_github,
-    print_json,
+    print_document,
     report_to_github,
-    stdout_symbols,
-    terminal_width,
     write_page,
 )
 from chaosctl.cli.progress import searching
@@ -93,9 +90,7 @@ def sweep(
         seed_count = seeds  # With only a time limit, this stays None: as many seeds as fit.
         if seeds is None and limit_s is None:
             seed_count = DEFAULT_SIMULATED_SEEDS if is_simulated else DEFAULT_REAL_SEEDS
-        options = SweepOptions(
-            first_seed=first_seed, count=seed_count, seconds=limit_s, until_fail=until_fail, swarm=swarm
-        )
+        options = SweepOptions(first_seed, seed_count, limit_s, until_fail=until_fail, swarm=swarm)
 
         if check_determinism:
             code = _check_determinism(plan.experiment, options, worker_count, as_json=as_json)
@@ -139,7 +134,7 @@ def _sweep_experiment(
         result = run_sweep(experiment, options, pool, results, lambda state: line.show(state.progress))
     folders = keep_failures(result, results)
     document = as_document(result, folders)
-    _print_document(document, sweep_text.render, as_json=as_json)
+    print_document(document, sweep_text.render, as_json=as_json)
     if as_html:
         from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
         from chaosctl.reports.html.sweep_page import sweep_page  # noqa: PLC0415 - slow to import.
@@ -168,14 +163,7 @@ def _check_determinism(experiment: Experiment, options: SweepOptions, workers: i
         "seeds": seed_count,
         "differ": sorted(differences, key=lambda row: row["seed"]),
     }
-    _print_document(document, sweep_text.render_determinism, as_json=as_json)
+    print_document(document, sweep_text.render_determinism, as_json=as_json)
     if seed_count == 0:  # Nothing was compared.
         return ExitCode.UNKNOWN
     return ExitCode.REGRESSED if differences else ExitCode.PASSED
-
-
-def _print_document(document: Mapping[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
-    if as_json:
-        print_json(document)
-    else:
-        typer.echo(render(document, stdout_symbols(), terminal_width()) + "\n")

@@ -16,6 +16,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.runner.catalogue import catalogue, pattern_of
 from chaosctl.support.errors import BadInput, ExitCode
+from chaosctl.support.text import plural
 
 ANY_SCENARIO = 'workload.scenario=["true"]'
 """A Compose file has no requests. `explore` takes them from its command line."""
@@ -61,8 +62,7 @@ def _print_schedule(name: str, experiment: Experiment, *, as_json: bool) -> None
 def _print_errors(name: str, error: BadInput, *, as_json: bool) -> None:
     if not as_json:
         count = len(error.diagnostics)
-        noun = "error" if count == 1 else "errors"
-        typer.echo(f"{error}\n{name}: {count} {noun}\n", err=True)
+        typer.echo(f"{error}\n{name}: {count} {plural(count, 'error')}\n", err=True)
         return
     keys = ("file", "line", "column", "path", "what")
     diagnostics = [{key: getattr(diagnostic, key) for key in keys} for diagnostic in error.diagnostics]

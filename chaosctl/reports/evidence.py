@@ -11,7 +11,7 @@ The faults are those that the sequence diagram shows. The command prints the log
 the last finding before the final reads. Those only reveal damage that was done earlier.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 
 import msgspec
@@ -26,7 +26,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
 from chaosctl.reports.commands import report_command
 from chaosctl.reports.fault_text import list_active_faults
-from chaosctl.reports.formatting import join_nonempty, time_text
+from chaosctl.reports.formatting import first_paragraph, join_nonempty, time_text
 from chaosctl.reports.sequence.scene import scene_of_failure
 from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import BadInput
@@ -112,15 +112,7 @@ def _expectation_text(name: str, check: CheckResult) -> str:
             text += " or ..."
         return printable(text)
 
-    first_paragraph, _, _ = describe_check(name).partition("\n\n")
-    return " ".join(first_paragraph.split())
-
-
-def _decisive_ns(run: StoredRun, findings: Sequence[Evidence]) -> int:
-    """Return the time of the last finding before the final reads, else of the last finding, else 0."""
-    times_ns = [finding.time_ns for finding in findings if finding.time_ns is not None]
-    before_final_reads = [time_ns for time_ns in times_ns if time_ns < run.recording.info.end_ns]
-    return max(before_final_reads or times_ns, default=0)
+    return first_paragraph(describe_check(name))
 
 
 def _next_command(run: StoredRun, check: CheckResult) -> str:
@@ -129,7 +121,9 @@ def _next_command(run: StoredRun, check: CheckResult) -> str:
     For a stale read, the transcript starts at the write that it missed. If no finding has a time, there is no span to
     show, so the command opens the HTML report.
     """
-    end_ns = _decisive_ns(run, check.evidence)
+    times_ns = [finding.time_ns for finding in check.evidence if finding.time_ns is not None]
+    before_final_reads = [time_ns for time_ns in times_ns if time_ns < run.recording.info.end_ns]
+    end_ns = max(before_final_reads or times_ns, default=0)
     if not end_ns:
         return report_command(run, "--html")
     earlier_findings = [finding for finding in check.evidence if (finding.time_ns or 0) <= end_ns]

@@ -205,7 +205,7 @@ def _match_table(row: FaultRow) -> dict[str, Any]:
 def _messages_phrase(row: FaultRow) -> str:
     """Return "messages", "one message" or '30 % of the "vote" messages'."""
     message_type = _setting(row, "message")
-    noun = f"{printable(message_type)!r} message".replace("'", '"') if message_type else "message"
+    noun = f'"{printable(message_type)}" message' if message_type else "message"
 
     count = message_limit(row)
     if count == 1:
@@ -222,18 +222,12 @@ def _messages_phrase(row: FaultRow) -> str:
 
 
 def _effect_phrase(row: FaultRow) -> str:
-    match row.kind:
-        case "delay":
-            delay = _delay_text(row.details)
-            return f"delayed by {space_units(delay)}" if delay else "held back"
-        case "loss":
-            return "lost"
-        case "duplicate":
-            return "delivered twice"
-        case "reorder":
-            return "reordered"
-        case _:  # "bandwidth"
-            return f"limited to {row.details.get('bytes_per_second')} bytes per second and link"
+    if row.kind == "delay":
+        delay = _delay_text(row.details)
+        return f"delayed by {space_units(delay)}" if delay else "held back"
+    if row.kind == "bandwidth":
+        return f"limited to {row.details.get('bytes_per_second')} bytes per second and link"
+    return {"loss": "lost", "duplicate": "delivered twice", "reorder": "reordered"}[row.kind]
 
 
 def _delay_text(details: dict[str, Any]) -> str | None:

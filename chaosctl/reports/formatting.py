@@ -152,6 +152,11 @@ def as_expected_note(verdict: str) -> str:
     return "as expected, exit code 0" if verdict == "fail" else "as expected"
 
 
+def first_paragraph(text: str) -> str:
+    """Return the first paragraph of a docstring or a description, on one line."""
+    return " ".join(text.strip().partition("\n\n")[0].split())
+
+
 def join_nonempty(separator: str, *parts: str | None) -> str:
     """Join the parts that have any text."""
     return separator.join(part for part in parts if part)

@@ -1,4 +1,4 @@
-"""The fault table of a stepwise run.
+"""What a stepwise run tried: a table of its faults, with notes on those that it left out.
 
 Each row says what the clients saw from the start of a fault until the recovery:
 
@@ -74,36 +74,6 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
         )
 
 
-def untested_notes(recording: Recording) -> Iterator[str]:
-    """Yield a sentence for each reason why faults, operations or traffic were left out."""
-    yield from _load_notes(recording)
-    faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
-    for event in events_of(recording, NotTried):
-        faults_by_reason[event.why].append(event.fault)
-    for name in _faults_without_traffic(recording):
-        faults_by_reason["chaosctl saw no traffic between these nodes"].append(name)
-    for why, faults in faults_by_reason.items():
-        yield printable(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
-
-    for traffic in events_of(recording, UnlabelledTraffic):
-        yield printable(f"Not seen: {traffic.why}")
-    yield from (printable(event.why) for event in events_of(recording, CallRefused, UnreadTraffic))
-    if steps := events_of(recording, StepEnded):
-        # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
-        for operation in steps[0].held_back:
-            note = f"Not tried: {operation} during faults. Availability there is that of the other operations."
-            yield printable(note)
-
-
-def _load_notes(recording: Recording) -> Iterator[str]:
-    has_scenario = bool(events_of(recording, ScenarioLearned))
-    for chosen in events_of(recording, RateChosen):
-        unit = "copies of the scenario" if has_scenario else "operations"
-        yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
-    if has_scenario:
-        yield "Not checked: the data and effects of the scenario. To find lost or doubled work, use `chaosctl explore`."
-
-
 def _recovery_text(step_end: StepEnded, fault_end_ns: int, unreadable_ns: int) -> str:
     waited = f"{(step_end.time - fault_end_ns) / NS_PER_S:.1f} s"
     if not step_end.has_recovered:
@@ -154,3 +124,36 @@ def _client_result(call: Call) -> str:
     if not call.is_in_time:
         return "late"
     return "ok" if call.outcome == "ok" else "refused"
+
+
+# The notes below the table.
+
+
+def untested_notes(recording: Recording) -> Iterator[str]:
+    """Yield a sentence for each reason why faults, operations or traffic were left out."""
+    yield from _load_notes(recording)
+    faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
+    for event in events_of(recording, NotTried):
+        faults_by_reason[event.why].append(event.fault)
+    for name in _faults_without_traffic(recording):
+        faults_by_reason["chaosctl saw no traffic between these nodes"].append(name)
+    for why, faults in faults_by_reason.items():
+        yield printable(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
+
+    for traffic in events_of(recording, UnlabelledTraffic):
+        yield printable(f"Not seen: {traffic.why}")
+    yield from (printable(event.why) for event in events_of(recording, CallRefused, UnreadTraffic))
+    if steps := events_of(recording, StepEnded):
+        # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
+        for operation in steps[0].held_back:
+            note = f"Not tried: {operation} during faults. Availability there is that of the other operations."
+            yield printable(note)
+
+
+def _load_notes(recording: Recording) -> Iterator[str]:
+    has_scenario = bool(events_of(recording, ScenarioLearned))
+    for chosen in events_of(recording, RateChosen):
+        unit = "copies of the scenario" if has_scenario else "operations"
+        yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
+    if has_scenario:
+        yield "Not checked: the data and effects of the scenario. To find lost or doubled work, use `chaosctl explore`."

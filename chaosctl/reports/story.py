@@ -22,7 +22,7 @@ from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.system_text import system_text
 from chaosctl.reports.causes import likely_causes
 from chaosctl.reports.commands import report_command, rerun_command
-from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty
+from chaosctl.reports.formatting import as_expected_note, first_paragraph, format_bounds, format_rounded, join_nonempty
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
 from chaosctl.reports.summary import threshold_name, unit_of
@@ -78,7 +78,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
         is_expected=verdict is not None and verdict.as_expected,
         reasons=tuple(_reasons(run)),
         tested=_tested_text(run),
-        description=_first_paragraph(run.experiment.description),
+        description=printable(first_paragraph(run.experiment.description)),
         steps=(HEADINGS, *steps) if steps else (),
         not_tried=tuple(untested_notes(run.recording)),
         metrics=tuple(highlights_of(run)),
@@ -215,10 +215,6 @@ def _runtime_text(run: StoredRun) -> str:
     if slowdown > 1:
         text += f", {slowdown:g} times slower than real time"
     return text
-
-
-def _first_paragraph(text: str) -> str:
-    return printable(" ".join(text.strip().partition("\n\n")[0].split()))
 
 
 def _next_command(run: StoredRun, report_options: Sequence[str]) -> str:

@@ -17,6 +17,7 @@ from typing import NamedTuple, get_args
 
 import msgspec
 
+from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.event_types.runner import LimitReached, Problem
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import ThresholdResult
@@ -100,9 +101,8 @@ def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
     required = f"threshold: {format_bounds(threshold.min, threshold.max, unit)}"
     if threshold.value is None:
         return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
-    samples = "1 sample" if threshold.samples == 1 else f"{threshold.samples} samples"
     at_least = ">= " if threshold.is_lower_bound else ""
-    return f"{at_least}{format_metric(threshold.value, unit)}, {required} ({samples})"
+    return f"{at_least}{format_metric(threshold.value, unit)}, {required} ({count_text(threshold.samples, 'sample')})"
 
 
 # The metrics table.

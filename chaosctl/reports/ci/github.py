@@ -72,9 +72,8 @@ def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, exp
             annotations.append(format_annotation(threshold.result, file, line, threshold.name, threshold.text))
     for name, check in verdict.checks.items():
         if check.result != "pass":
-            annotations.append(
-                format_annotation(check.result, file, expect_line, printable(name), printable(check.why))
-            )
+            title, message = printable(name), printable(check.why)
+            annotations.append(format_annotation(check.result, file, expect_line, title, message))
 
     if not annotations:  # For example, everything passed although a failure was expected.
         story = story_of(run)

@@ -13,7 +13,7 @@ if its result is unexpected:
 - A check or threshold whose result is unknown is skipped, with its reason, because JUnit has no "unknown".
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -62,7 +62,7 @@ def render_errors(errors: Mapping[str, str]) -> str:
     for name, why in errors.items():
         case = SubElement(suite, "testcase", classname=printable(name), name="verdict")
         error = SubElement(case, "error", message="not run", type="verdict")
-        _set_text(error, [printable(line) for line in why.splitlines()])
+        error.text = "\n".join(map(printable, why.splitlines()))
     return _serialize(suites)
 
 
@@ -87,7 +87,7 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
         is_conclusive = run.recording.complete and story.verdict in ("pass", "fail")
         tag = "failure" if is_conclusive else "error"
         result = SubElement(case, tag, message=f"{story.verdict}: {story.expectation}", type="verdict")
-    _set_text(result, lines)
+    result.text = "\n".join(lines)
 
 
 def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines: list[str]) -> None:
@@ -97,11 +97,7 @@ def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines
     if row.result == "unknown":
         SubElement(case, "skipped", message=f"unknown: {row.text}")
     elif row.result == "fail" and not is_expected:
-        _set_text(SubElement(case, "failure", message=row.text, type=group), lines)
+        SubElement(case, "failure", message=row.text, type=group).text = "\n".join(lines)
     else:
         notes = ["failed, as the experiment expects"] if row.result == "fail" else []
-        _set_text(SubElement(case, "system-out"), [*notes, row.text, *lines])
-
-
-def _set_text(element: Element, lines: Sequence[str]) -> None:
-    element.text = "\n".join(lines)
+        SubElement(case, "system-out").text = "\n".join([*notes, row.text, *lines])

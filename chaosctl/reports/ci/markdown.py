@@ -26,8 +26,8 @@ from chaosctl.reports.summary import ResultLine
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.terminal.timeline import legend, timeline
 
-TIMELINE_COLUMNS = 100
-"""A timeline of this width fits on a GitHub page without scrolling."""
+CODE_COLUMNS = 100
+"""A diagram or a timeline of this width fits on a GitHub page without scrolling."""
 
 LEFT, RIGHT = "---", "---:"
 
@@ -96,7 +96,7 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
     yield "  \n".join(map(escape, sentences))  # Two trailing spaces force a line break.
 
     if story.verdict == "fail" and (diagram := diagram_of(run)):
-        yield _code_block(diagram_lines(diagram, UNICODE, width=100))
+        yield _code_block(diagram_lines(diagram, UNICODE, CODE_COLUMNS))
     if story.description:
         yield escape(story.description)
     yield table([("Time", "Fact"), *fact_rows(run, facts_of(run))], (RIGHT, LEFT))
@@ -113,7 +113,7 @@ def _result_table(title: str, results: list[ResultLine]) -> list[str]:
 
 
 def _timeline_blocks(run: StoredRun) -> list[str]:
-    rows = [f"{row.label}  {row.signs}".rstrip() for row in timeline(run, TIMELINE_COLUMNS, UNICODE)]
+    rows = [f"{row.label}  {row.signs}".rstrip() for row in timeline(run, CODE_COLUMNS, UNICODE)]
     return ["### Timeline", _code_block([*rows, legend(UNICODE)])] if rows else []
 
 

@@ -64,17 +64,10 @@ def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mappin
     legend = compare_text.legend(document, detailed_rows, compare_text.DETAILS_LEGEND)
     details = Table("Changes and checks", heads, _row_texts(detailed_rows), legend, kind="numbers", is_folded=True)
 
-    return render_search_page(
-        "comparison",
-        header,
-        [
-            _availability_overlay(document, runs.get(0)),
-            overview,
-            *_metric_charts(document, metrics, labels),
-            details,
-        ],
-        failed=[_variant_label(column) for column in columns if _has_failed(column)],
-    )
+    overlay = _availability_overlay(document, runs.get(0))
+    charts = _metric_charts(document, metrics, labels)
+    failed = [_variant_label(column) for column in columns if _has_failed(column)]
+    return render_search_page("comparison", header, [overlay, overview, *charts, details], failed)
 
 
 def _variant_label(column: ColumnSummary) -> str:

@@ -139,7 +139,7 @@ def _bar_of(call: Call, contradiction: Counterexample, positions: dict[int, int]
     """Return the bar of a call. `positions` maps a row's index in the history to its position on the axis."""
     begin = positions[call.invoked.index]
     end = positions[call.last.index] if call.last.type == "ok" else None
-    text = _operation_label(call.invoked, call.completed, contradiction.key)
+    text = _operation_label(call, contradiction.key)
     role = _role(call.invoked, contradiction)
     for number, effect in enumerate(contradiction.order, 1):
         if effect.operation == call.invoked.index:
@@ -190,8 +190,9 @@ def _fault_spans(recording: Recording, times_ns: Sequence[int]) -> Iterator[Faul
             yield FaultSpan(fault.row.name or fault.row.kind, begin, max(end, begin + 1))
 
 
-def _operation_label(invoked: Operation, completed: Operation | None, key: str) -> str:
+def _operation_label(call: Call, key: str) -> str:
     """Label an operation, omitting the key that all operations share."""
+    invoked, completed = call.invoked, call.completed
     argument = _without_key(invoked.value, key)
     label = invoked.f if argument is None else f"{invoked.f} {printable_json(argument)}"
     if completed is None or completed.type != "ok":

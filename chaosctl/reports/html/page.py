@@ -78,6 +78,8 @@ def _run_page(run: StoredRun) -> str:
     title = f"{story.verdict}: {story.name}"
     if run.baseline is not None and run.is_worse:
         title = f"fail: {baseline_text.title(run.baseline)}"
+    explanations = explain_checks(run)
+    drawings = [Markup(drawing_of(run.recording, one.check) or "") for one in explanations]  # noqa: S704 - escaped.
     return render_template(
         "run.html.j2",
         title=title,
@@ -94,7 +96,7 @@ def _run_page(run: StoredRun) -> str:
         operations=plots.latency_plot(run, scale),
         has_charts=len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
-        evidence=[(one, _markup(drawing_of(run.recording, one.check))) for one in explain_checks(run)],
+        evidence=zip(explanations, drawings, strict=True),
         folder=printable(str(run.folder)),
     )
 
@@ -128,7 +130,3 @@ def _environment() -> Environment:
         content = (TEMPLATES / file).read_text(encoding="utf-8")
         environment.globals[name] = Markup(content)  # noqa: S704 - our own files.
     return environment
-
-
-def _markup(svg: str | None) -> Markup | None:
-    return None if svg is None else Markup(svg)  # noqa: S704 - a drawing escapes all that it shows.

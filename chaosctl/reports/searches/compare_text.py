@@ -101,12 +101,7 @@ class Row(NamedTuple):
 
 
 def render(
-    document: CompareDocument,
-    symbols: Symbols,
-    width: int,
-    metrics: Collection[str] = (),
-    *,
-    details: bool = False,
+    document: CompareDocument, symbols: Symbols, width: int, metrics: Collection[str] = (), *, details: bool = False
 ) -> str:
     """Return the text. If `metrics` are given, show all their slices instead of the default metrics."""
     table = list(table_rows(document, symbols, metrics, details=details))

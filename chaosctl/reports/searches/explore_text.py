@@ -101,8 +101,7 @@ def _counterexample_lines(document: ExploreDocument, width: int) -> Iterator[str
         yield fill(printable(example["why"]), width, initial_indent="  ", subsequent_indent="  ")
         yield f"  failed  {', '.join(example['violates'])}"
         if example["file"]:
-            command = rerun_command(example["file"], "--simulate")
-            yield f"  next    {command}"
+            yield f"  next    {rerun_command(example['file'], '--simulate')}"
     if len(examples) > MAX_COUNTEREXAMPLES:
         yield from ("", f"{len(examples) - MAX_COUNTEREXAMPLES:,} more failures: --json")
 

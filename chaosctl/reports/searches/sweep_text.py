@@ -130,10 +130,7 @@ def coverage(document: SweepDocument) -> Iterator[str]:
         return
     # "hit" counts the faults that had an effect.
     nouns = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
-    counts = []
-    for field, noun in nouns.items():
-        if median := medians[field]:
-            counts.append(f"{median:g} {plural(median, noun)}")
+    counts = [f"{median:g} {plural(median, noun)}" for field, noun in nouns.items() if (median := medians[field])]
     yield f"Median run: {', '.join(counts) or 'no fault'}"
 
     # A protocol names rare events that should happen in some seeds. If one never did, the sweep has not tested it.

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.leadership import terms_of
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
@@ -117,11 +117,7 @@ class _Arrows:
         self._far_side = far_side
         self._captions = recording.info.message_captions
         self._clients = {row.client for row in recording.operations}
-        self._faults_at_a_type = {
-            fault.row.occurrence
-            for fault in Phases.of(recording).faults
-            if "message" in (fault.row.details.get("match") or {})
-        }
+        self._faults_at_a_type = {row.occurrence for row in recording.faults if _aims_at_a_message_type(row)}
         followed = [message for message in scene.messages if message.thread in scene.calls]
         self._requests = {message.thread: message for message in followed if message.row.process in self._clients}
         self._replies = {message.thread: message for message in followed if message.row.dest in self._clients}
@@ -214,6 +210,10 @@ class _Arrows:
         return Rank.CLUE if is_clue else Rank.STEP
 
 
+def _aims_at_a_message_type(fault: FaultRow) -> bool:
+    return fault.phase == "applied" and "message" in (fault.details.get("match") or {})
+
+
 def _is_late(message: Sent) -> bool:
     return bool(message.faults) and (message.delivered_ns or 0) - message.row.time > MIN_LATE_NS
 
@@ -241,18 +241,17 @@ class _Notes:
         scene, fault = self._scene, self._faults.get(row.occurrence)
         if fault is None or row.phase not in ("applied", "healed"):
             return
-        if fault in scene.faults and row.time <= max(scene.end_ns, scene.evidence.last_ns):
-            yield from self._fault_notes(row, fault, Rank.ESSENTIAL)
-        elif scene.spans(row.time):
-            yield from self._fault_notes(row, fault, Rank.TURN)
+        is_of_scene = fault in scene.faults and row.time <= max(scene.end_ns, scene.evidence.last_ns)
+        if not is_of_scene and not scene.spans(row.time):
+            return
 
-    def _fault_notes(self, row: FaultRow, fault: FaultPeriod, rank: Rank) -> Iterator[Note]:
+        rank = Rank.ESSENTIAL if is_of_scene else Rank.TURN
         is_start = row.phase == "applied"
         targets = tuple(fault.row.targets)
         is_aimed = "match" in fault.row.details  # The arrows show what such a fault did.
         if (style := NODE_FAULTS.get(row.kind)) and set(targets).issubset(self._info.nodes):
             if is_start:
-                text = printable(style.start_words + circumstances_of(row, [event.row for event in self._scene.events]))
+                text = printable(style.start_words + circumstances_of(row, [event.row for event in scene.events]))
                 yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.kind, rank=rank)
             else:
                 yield Note(time_ns=row.time, lifelines=targets, text=style.end_words, kind="recovery", rank=rank)

@@ -95,9 +95,7 @@ def side_by_side(runs: Sequence[StoredRun], console: Console) -> None:
         return
 
     width = (console.width - GAP_BETWEEN_RUNS) // 2
-    columns = grid(gap=GAP_BETWEEN_RUNS)
-    for _ in runs:
-        columns.add_column(width=width, overflow="fold")
+    columns = grid(*(Column(width=width, overflow="fold") for _ in runs), gap=GAP_BETWEEN_RUNS)
     columns.add_row(*(Group(_opening_section(run, symbols, width, wrap_command=True), "") for run in runs))
     columns.add_row(*(_timeline_section(run, symbols, width) for run in runs))
     console.print(columns)
@@ -218,10 +216,7 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
         values_width += max(map(len, cells)) + 1  # And the gap.
     name_width = max(MIN_METRIC_NAME_WIDTH, width - values_width - 1)
 
-    table = grid(gap=1)
-    table.add_column(overflow="fold", ratio=1)
-    for _ in phases:
-        table.add_column(justify="right", overflow="fold")
+    table = grid(Column(overflow="fold", ratio=1), *(Column(justify="right", overflow="fold") for _ in phases), gap=1)
     headings = phases if len(phases) > 1 else ("",)
     table.add_row(_title(summary.metrics_title(run)), *map(_title, headings))
     for name, *values in rows:

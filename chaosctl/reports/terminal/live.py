@@ -101,22 +101,19 @@ class _Screen:
         return Group(*lines)
 
     def _head_line(self) -> Text:
-        name = self._conductor.plan.experiment.name
-        if not self._conductor.journal.has_begun:
-            return Text.assemble((name, "bold"), f" starting: {_readiness_text(self._conductor)}")
-        return Text.assemble((name, "bold"), f"  {self._progress_text()}")
+        plan, journal = self._conductor.plan, self._conductor.journal
+        name = plan.experiment.name, "bold"
+        if not journal.has_begun:
+            return Text.assemble(name, f" starting: {_readiness_text(self._conductor)}")
+        # Nobody knows in advance how long the recoveries of a stepwise run take.
+        recoveries = " plus recoveries" if plan.experiment.stepwise else ""
+        elapsed_s, total_s = journal.now_ns() / NS_PER_S, plan.experiment.duration + plan.grace_s
+        return Text.assemble(name, f"  {elapsed_s:5.1f} of {total_s:.1f} s{recoveries}")
 
     def _operations_line(self) -> Text:
         outcomes = self._conductor.clients.tally.outcomes
         counts = ", ".join(f"{count} {SLICE_LABELS.get(outcome, outcome)}" for outcome, count in outcomes.items())
         return _line("operations", counts or "none")
-
-    def _progress_text(self) -> str:
-        plan = self._conductor.plan
-        elapsed_s = self._conductor.journal.now_ns() / NS_PER_S
-        # Nobody knows in advance how long the recoveries of a stepwise run take.
-        recoveries = " plus recoveries" if plan.experiment.stepwise else ""
-        return f"{elapsed_s:5.1f} of {plan.experiment.duration + plan.grace_s:.1f} s{recoveries}"
 
     def _nodes_line(self) -> Text:
         line = _line("nodes")

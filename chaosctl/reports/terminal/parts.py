@@ -79,10 +79,8 @@ def steps_table(steps: Sequence[StepRow]) -> RenderableType:
 def highlights_table(story: Story, width: int) -> RenderableType:
     """Lay out the key metrics: name, value and note."""
     is_wide = width > MIN_TABLE_WIDTH
-    table = grid(gap=COLUMN_GAP)
-    table.add_column(overflow="fold", no_wrap=is_wide)
-    table.add_column(overflow="fold", no_wrap=is_wide)
-    table.add_column(overflow="fold")
+    name, value = (Column(overflow="fold", no_wrap=is_wide) for _ in range(2))
+    table = grid(name, value, Column(overflow="fold"), gap=COLUMN_GAP)
 
     name_width = max(len(metric.name) for metric in story.metrics)
     value_width = max(len(metric.value) for metric in story.metrics)

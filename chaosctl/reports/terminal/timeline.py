@@ -50,6 +50,10 @@ class Axis(msgspec.Struct, frozen=True):
         """Return the column that a time falls in."""
         return max(0, min(self.columns - 1, time_ns * self.columns // self.end_ns))
 
+    def columns_between(self, start_ns: int, end_ns: int) -> range:
+        """Return the columns from `start_ns` up to but excluding `end_ns`. An instant has one."""
+        return range(self.column(start_ns), self.column(max(start_ns, end_ns - 1)) + 1)
+
 
 def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
     """Return rows that fit in `width` characters, including the label and two spaces after it.
@@ -87,13 +91,9 @@ def legend(symbols: Symbols) -> str:
 def _side_availability(run: StoredRun, phases: Phases, side: str, axis: Axis, symbols: Symbols) -> str:
     """Draw the availability of one side of the partitions. The row is blank outside them."""
     windows = availability_windows(run.recording, axis.columns, side)
-    signs = [" "] * axis.columns
-    for span in phases.sides:
-        if span.name == side:
-            last = axis.column(span.end_ns - 1)
-            for column in range(axis.column(span.start_ns), last + 1):
-                signs[column] = symbols.level(windows[column].share)
-    return "".join(signs)
+    spans = [span for span in phases.sides if span.name == side]
+    split = {column for span in spans for column in axis.columns_between(span.start_ns, span.end_ns)}
+    return "".join(symbols.level(windows[column].share) if column in split else " " for column in range(axis.columns))
 
 
 def _faults_by_kind(occurrences: tuple[FaultPeriod, ...]) -> Iterator[tuple[str, list[FaultPeriod]]]:
@@ -105,13 +105,9 @@ def _faults_by_kind(occurrences: tuple[FaultPeriod, ...]) -> Iterator[tuple[str,
 
 
 def _fault_bar(occurrences: list[FaultPeriod], axis: Axis, symbols: Symbols) -> str:
-    """Fill the columns in which a fault was active. An instantaneous fault fills one."""
-    signs = [" "] * axis.columns
-    for occurrence in occurrences:
-        last = axis.column(max(occurrence.start_ns, occurrence.end_ns - 1))
-        for column in range(axis.column(occurrence.start_ns), last + 1):
-            signs[column] = symbols.fault
-    return "".join(signs)
+    """Fill the columns in which a fault was active."""
+    active = {column for fault in occurrences for column in axis.columns_between(fault.start_ns, fault.end_ns)}
+    return "".join(symbols.fault if column in active else " " for column in range(axis.columns))
 
 
 def _ticks(axis: Axis) -> str:
