@@ -32,11 +32,9 @@ def rerun_command(file: str | Path, *options: str) -> str:
     return run_command(file, *options, results=Path(file).parent.parent.parent)
 
 
-def report_command(run: StoredRun, *options: str) -> str:
-    """Return the command that shows a run. It names the experiment if this is its latest run, else the folder."""
+def run_argument(run: StoredRun) -> str:
+    """Return this run's argument for `chaosctl report`: the experiment if it is the latest run, else its folder."""
     experiment = run.folder.parent
     if (experiment / LATEST_LINK).resolve() != run.folder.resolve():
-        target = str(run.folder)
-    else:
-        target = experiment.name if experiment.parent == DEFAULT_RESULTS else str(experiment)
-    return " ".join(["chaosctl report", *options, shell_argument(target)])
+        return shell_argument(run.folder)
+    return shell_argument(experiment.name if experiment.parent == DEFAULT_RESULTS else experiment)

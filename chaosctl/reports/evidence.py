@@ -24,7 +24,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import end_of_run_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
-from chaosctl.reports.commands import report_command
+from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import list_active_faults
 from chaosctl.reports.formatting import first_paragraph, join_nonempty, time_text
 from chaosctl.reports.sequence.scene import scene_of_failure
@@ -125,7 +125,7 @@ def _next_command(run: StoredRun, check: CheckResult) -> str:
     before_final_reads = [time_ns for time_ns in times_ns if time_ns < run.recording.info.end_ns]
     end_ns = max(before_final_reads or times_ns, default=0)
     if not end_ns:
-        return report_command(run, "--html")
+        return f"chaosctl report --html {run_argument(run)}"
     earlier_findings = [finding for finding in check.evidence if (finding.time_ns or 0) <= end_ns]
     decisive_operations = max(earlier_findings, key=lambda finding: finding.time_ns or 0).operations
     missed = check.contradiction.missed if check.contradiction else None
@@ -140,4 +140,4 @@ def _transcript_command(run: StoredRun, begin_ns: int, end_ns: int) -> str:
     begin_ns = max(0, min(begin_ns, end_ns - 1))
     from_ms = begin_ns // NS_PER_MS
     to_ms = end_ns // NS_PER_MS + 1
-    return report_command(run, "--transcript", "--from", f"{from_ms}ms", "--to", f"{to_ms}ms")
+    return f"chaosctl report --transcript --from {from_ms}ms --to {to_ms}ms {run_argument(run)}"

@@ -28,7 +28,7 @@ from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import Outage, outages_of
-from chaosctl.reports.commands import report_command
+from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import fault_clause, message_limit, name_nodes
 from chaosctl.reports.formatting import span_text, time_text
 from chaosctl.reports.summary import overall_value
@@ -72,7 +72,7 @@ def fact_rows(run: StoredRun, facts: list[Fact], limit: int = MAX_FACTS) -> list
     """Return at most `limit` rows of time and text. If facts are left out, the last row says where they are."""
     rows = [(time_text(fact.time_ns), fact.text) for fact in facts[:limit]]
     if len(facts) > limit:
-        rows[-1] = (LEFT_OUT, f"{len(facts) - limit + 1} more facts: {report_command(run, '--all')}")
+        rows[-1] = (LEFT_OUT, f"{len(facts) - limit + 1} more facts: chaosctl report --all {run_argument(run)}")
     return rows
 
 

@@ -21,7 +21,7 @@ from chaosctl.analysis.verdict.machine import slowdown_advised
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.system_text import system_text
 from chaosctl.reports.causes import likely_causes
-from chaosctl.reports.commands import report_command, rerun_command
+from chaosctl.reports.commands import rerun_command, run_argument
 from chaosctl.reports.formatting import as_expected_note, first_paragraph, format_bounds, format_rounded, join_nonempty
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
@@ -227,4 +227,4 @@ def _next_command(run: StoredRun, report_options: Sequence[str]) -> str:
         factor = slowdown_advised(run.recording)
         if factor:
             return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
-    return report_command(run, *report_options)
+    return " ".join(["chaosctl report", *report_options, run_argument(run)])

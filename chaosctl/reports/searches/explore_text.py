@@ -101,7 +101,8 @@ def _counterexample_lines(document: ExploreDocument, width: int) -> Iterator[str
         yield fill(printable(example["why"]), width, initial_indent="  ", subsequent_indent="  ")
         yield f"  failed  {', '.join(example['violates'])}"
         if example["file"]:
-            yield f"  next    {rerun_command(example['file'], '--simulate')}"
+            command = rerun_command(example["file"], "--simulate")
+            yield f"  next    {command}"
     if len(examples) > MAX_COUNTEREXAMPLES:
         yield from ("", f"{len(examples) - MAX_COUNTEREXAMPLES:,} more failures: --json")
 

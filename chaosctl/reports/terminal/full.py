@@ -23,7 +23,7 @@ from rich.text import Text
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
-from chaosctl.reports.commands import report_command
+from chaosctl.reports.commands import run_argument
 from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.sequence import diagram_of
@@ -226,7 +226,7 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
     omitted = len(run.metrics or {}) - summary.MAX_METRICS
     if show_all or omitted <= 0:
         return Group(*parts, "")
-    hint = unwrapped_line(f"{omitted} more metrics: {report_command(run, '--all')}", "dim")
+    hint = unwrapped_line(f"{omitted} more metrics: chaosctl report --all {run_argument(run)}", "dim")
     return Group(*parts, hint, "")
 
 
