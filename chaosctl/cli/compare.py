@@ -15,10 +15,9 @@ from chaosctl.analysis.history.files.search_documents import CompareDocument
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results
 from chaosctl.cli.output import file_for_github, in_github, print_json, report_to_github, stdout_symbols, write_page
-from chaosctl.cli.progress import ProgressLine, interruptible
+from chaosctl.cli.progress import searching
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.reports.ci import github
@@ -39,7 +38,7 @@ from chaosctl.search.compare import (
 from chaosctl.search.compare.columns import ColumnSpec, list_columns
 from chaosctl.search.compare.document import as_document, describe_regressions, exit_code_of_regressions
 from chaosctl.search.pool import simulation_pool
-from chaosctl.support.errors import BadInput, Diagnostic, ExitCode
+from chaosctl.support.errors import BadInput, Diagnostic, ExitCode, resolve_all
 from chaosctl.support.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
@@ -93,16 +92,15 @@ def compare(
     if as_json and as_markdown:
         raise BadInput("choose --json or --markdown, not both.")
     metrics = metrics or []
-    _require_known_metrics(metrics)
+    resolve_all(_require_known_metric, metrics)
     has_other_columns = len(experiments) > 1 or broken or vary
     if commands and (len(commands) == 1 or has_other_columns):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
-    loaded_experiments = [load_file(find_experiment(name), catalogue()) for name in experiments]
-    systems = [experiment.system for experiment in loaded_experiments]
+    systems = [load_file(find_experiment(name), catalogue()).system for name in experiments]
     specs = list_columns(experiments, broken.split(",") if broken else [], vary or [], commands or [], systems)
 
-    is_simulated = all(map(_can_simulate, loaded_experiments)) if simulate is None else simulate
+    is_simulated = all(_can_simulate(spec, overrides or []) for spec in specs) if simulate is None else simulate
     if dask is not None and not is_simulated:
         raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
     runtime = "simulation" if is_simulated else "processes"
@@ -115,7 +113,8 @@ def compare(
     document["folder"] = str(folder)
     if commands:
         regressions = describe_regressions(document)
-        _print_regressions(regressions)
+        for sentence in regressions:
+            typer.echo(f"worse: {sentence}", err=True)
         document["exit_code"] = int(exit_code_of_regressions(document, regressions))
     _save_results(document, folder, metrics)
 
@@ -134,14 +133,12 @@ def compare(
     raise typer.Exit(document["exit_code"])
 
 
-def _can_simulate(experiment: Experiment) -> bool:
+def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
+    try:
+        experiment = load_file(find_experiment(spec.experiment), catalogue(), (*overrides, *spec.overrides))
+    except BadInput:
+        return True  # `_load_columns` reports this error, together with those of the other columns.
     return "simulation" in experiment.expect.runtimes and subject_of(experiment).default_runtime == "simulation"
-
-
-def _print_regressions(regressions: Sequence[str]) -> None:
-    """Print how the later programs of --command are worse than the first."""
-    for sentence in regressions:
-        typer.echo(f"worse: {sentence}", err=True)
 
 
 def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequence[str]) -> None:
@@ -156,14 +153,9 @@ def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequ
     report_to_github(annotations, compare_text.render_markdown(document, metrics, details=True))
 
 
-def _require_known_metrics(names: Sequence[str]) -> None:
-    diagnostics = [
-        diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))
-        for name in names
-        if name not in METRICS and not is_user_file(name)
-    ]
-    if diagnostics:
-        raise BadInput(diagnostics)
+def _require_known_metric(name: str) -> None:
+    if name not in METRICS and not is_user_file(name):
+        raise BadInput([diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))])
 
 
 def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
@@ -189,7 +181,7 @@ def _run_columns(comparison: Comparison, results: Path, dask: str | None) -> Pat
     is_simulated = comparison.runtime == "simulation"
     run_jobs = simulation_pool(simulate_job, dask).run if is_simulated else prepare_process_runs(comparison, folder)
     total = len(comparison.columns) * len(comparison.seeds)
-    with interruptible(), ProgressLine() as line:
+    with searching() as line:
         fill_columns(
             comparison, run_jobs, lambda state: line.show(f"compare: {state.finished_count:,} of {total:,} runs")
         )

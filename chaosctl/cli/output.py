@@ -1,4 +1,4 @@
-"""Output that several commands share: JSON documents, baseline comparisons, HTML pages, and GitHub Actions.
+"""Where commands write their results: standard output, HTML files, and GitHub Actions.
 
 `--json` prints one object per line, as specified in docs/commands.schema.json. The report of a run has its own schema,
 docs/report.schema.json.
@@ -10,18 +10,16 @@ at that line of the file. The *job summary* is Markdown that GitHub shows on the
 import os
 import shutil
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TypeVar
 
 import msgspec
 import typer
 
 from chaosctl.reports.symbols import Symbols, symbols_for
-from chaosctl.support.errors import ExitCode
 
-if TYPE_CHECKING:
-    from chaosctl.analysis.history.files.search_documents import BaselineComparison
+Document = TypeVar("Document", bound=Mapping[str, object])
 
 MIN_COLUMNS = 60
 
@@ -34,18 +32,12 @@ def print_json(document: Mapping[str, object]) -> None:
     typer.echo(msgspec.json.encode({"schema": SCHEMA_VERSION} | dict(document)).decode())
 
 
-def print_comparison(comparison: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
-    """Print on stdout what changed since the baseline, which holds the saved results of earlier simulations."""
-    from chaosctl.reports.searches.baseline_text import render  # noqa: PLC0415 - slow to import.
-
+def print_document(document: Document, render: Callable[[Document, Symbols, int], str], *, as_json: bool) -> None:
+    """Print the result of a search: as JSON, or as the text that `render` makes for the width of the terminal."""
     if as_json:
-        print_json({"baseline": msgspec.to_builtins(comparison)})
+        print_json(document)
     else:
-        typer.echo(render(comparison, stdout_symbols(), quiet=quiet))
-
-
-def exit_code_of(comparison: "BaselineComparison") -> ExitCode:
-    return ExitCode.REGRESSED if comparison.worse else ExitCode.PASSED
+        typer.echo(render(document, stdout_symbols(), terminal_width()) + "\n")
 
 
 def stdout_symbols() -> Symbols:

@@ -12,12 +12,13 @@ from typing import Annotated
 import msgspec
 import typer
 
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
+from chaosctl.analysis.history.files.exploration import read_exploration
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, JUNIT_FILE, create_run_folder, write_text
 from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import RecordedResults, parse_seconds
-from chaosctl.cli.output import print_comparison, print_json, stdout_symbols, terminal_width
+from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.cli.progress import showing_progress
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
@@ -74,7 +75,9 @@ def report(
     elif as_transcript:
         _print_transcripts(folders, start, end)
     elif len(folders) == 2 and not as_json and not as_markdown:
-        _print_side_by_side(folders)
+        from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
+
+        full.side_by_side([read_run(folder) for folder in folders], full.standard_console())
     else:
         for folder in folders:
             print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
@@ -89,12 +92,16 @@ def print_run(
     # `chaosctl explore` leaves its findings in the folder of an application's run. They replace the usual report,
     # except with --markdown or --all.
     exploration = None if as_markdown or show_all else read_exploration(folder)
-    if exploration:
-        _print_exploration(exploration, folder, as_json=as_json)
+    if exploration and as_json:
+        print_json(msgspec.to_builtins(exploration))
+    elif exploration:
+        from chaosctl.reports.searches import findings_text  # noqa: PLC0415 - slow to import.
+
+        typer.echo(findings_text.render(exploration, folder, stdout_symbols(), terminal_width()))
     elif as_json:
         from chaosctl.reports.ci import document  # noqa: PLC0415 - slow to import.
 
-        typer.echo(msgspec.json.encode(document.as_json(run)).decode())
+        print_json(document.as_json(run))
     elif as_markdown:
         from chaosctl.reports.ci import markdown  # noqa: PLC0415 - slow to import.
 
@@ -103,24 +110,14 @@ def print_run(
         _print_text(run, quiet=quiet, show_all=show_all)
 
 
-@showing_progress()
-def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
-    """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
-    from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
-    from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
+def print_comparison(comparison: BaselineComparison, *, as_json: bool = False, quiet: bool = False) -> None:
+    """Print on stdout what changed since the baseline, which holds the saved results of earlier simulations."""
+    from chaosctl.reports.searches.baseline_text import render  # noqa: PLC0415 - slow to import.
 
-    renderers: dict[str, Callable[[StoredRun], str]] = {}
-    if as_html:
-        renderers[HTML_REPORT_FILE] = page.render
-    if as_junit:
-        renderers[JUNIT_FILE] = junit.render
-
-    for folder in folders:
-        run = read_run(folder)
-        for name, render in renderers.items():
-            with progress.step(f"Writing {name}"):
-                write_text(folder / name, render(run))
-            typer.echo(str(folder / name))
+    if as_json:
+        print_json({"baseline": msgspec.to_builtins(comparison)})
+    else:
+        typer.echo(render(comparison, stdout_symbols(), quiet=quiet))
 
 
 def _print_transcripts(folders: list[Path], start: str | None, end: str | None) -> None:
@@ -132,22 +129,6 @@ def _print_transcripts(folders: list[Path], start: str | None, end: str | None) 
     for folder in folders:
         for line in transcript(read_run(folder), start_ns, end_ns):
             typer.echo(line)
-
-
-def _print_side_by_side(folders: list[Path]) -> None:
-    """Print two runs side by side."""
-    from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
-
-    full.side_by_side([read_run(folder) for folder in folders], full.standard_console())
-
-
-def _print_exploration(exploration: ApplicationExploration, folder: Path, *, as_json: bool) -> None:
-    from chaosctl.reports.searches import findings_text  # noqa: PLC0415 - slow to import.
-
-    if as_json:
-        print_json(msgspec.to_builtins(exploration))
-    else:
-        typer.echo(findings_text.render(exploration, folder, stdout_symbols(), terminal_width()))
 
 
 def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
@@ -169,6 +150,29 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
         full.render(run, console, show_all=show_all)
     if run.baseline is not None and not run.is_worse:
         print_comparison(run.baseline, quiet=quiet)
+
+
+# Reports as files in the run folders.
+
+
+@showing_progress()
+def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
+    """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
+    from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
+
+    renderers: dict[str, Callable[[StoredRun], str]] = {}
+    if as_html:
+        renderers[HTML_REPORT_FILE] = page.render
+    if as_junit:
+        renderers[JUNIT_FILE] = junit.render
+
+    for folder in folders:
+        run = read_run(folder)
+        for name, render in renderers.items():
+            with progress.step(f"Writing {name}"):
+                write_text(folder / name, render(run))
+            typer.echo(str(folder / name))
 
 
 def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None:

@@ -5,9 +5,8 @@ with saved results come before the first sweep. With --check-determinism, there 
 instead, and the two runs must be the same.
 """
 
-from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -16,17 +15,14 @@ from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
 from chaosctl.cli.output import (
-    exit_code_of,
     file_for_github,
     in_github,
-    print_comparison,
-    print_json,
+    print_document,
     report_to_github,
-    stdout_symbols,
-    terminal_width,
     write_page,
 )
-from chaosctl.cli.progress import ProgressLine, interruptible
+from chaosctl.cli.progress import searching
+from chaosctl.cli.report import print_comparison
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.reports.ci import github, markdown
@@ -87,16 +83,14 @@ def sweep(
     comparisons = [saved.compare(results) for saved in baselines]
     # A sweep can take long, so a reader sees regressions at once. All other comparisons are printed after the sweeps.
     _report_regressions(comparisons, as_json=as_json)
-    codes = [exit_code_of(comparison) for comparison in comparisons]
+    codes = [ExitCode.REGRESSED for comparison in comparisons if comparison.worse]
 
     for plan in plans:
         is_simulated = plan.subject.default_runtime == "simulation"
         seed_count = seeds  # With only a time limit, this stays None: as many seeds as fit.
         if seeds is None and limit_s is None:
             seed_count = DEFAULT_SIMULATED_SEEDS if is_simulated else DEFAULT_REAL_SEEDS
-        options = SweepOptions(
-            first_seed=first_seed, count=seed_count, seconds=limit_s, until_fail=until_fail, swarm=swarm
-        )
+        options = SweepOptions(first_seed, seed_count, limit_s, until_fail=until_fail, swarm=swarm)
 
         if check_determinism:
             code = _check_determinism(plan.experiment, options, worker_count, as_json=as_json)
@@ -136,11 +130,11 @@ def _sweep_experiment(
     as_html: bool,
 ) -> ExitCode:
     """Sweep one experiment, record its failed runs, and print the summary."""
-    with interruptible(), ProgressLine() as line:
+    with searching() as line:
         result = run_sweep(experiment, options, pool, results, lambda state: line.show(state.progress))
     folders = keep_failures(result, results)
     document = as_document(result, folders)
-    _print_document(document, sweep_text.render, as_json=as_json)
+    print_document(document, sweep_text.render, as_json=as_json)
     if as_html:
         from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
         from chaosctl.reports.html.sweep_page import sweep_page  # noqa: PLC0415 - slow to import.
@@ -169,14 +163,7 @@ def _check_determinism(experiment: Experiment, options: SweepOptions, workers: i
         "seeds": seed_count,
         "differ": sorted(differences, key=lambda row: row["seed"]),
     }
-    _print_document(document, sweep_text.render_determinism, as_json=as_json)
+    print_document(document, sweep_text.render_determinism, as_json=as_json)
     if seed_count == 0:  # Nothing was compared.
         return ExitCode.UNKNOWN
     return ExitCode.REGRESSED if differences else ExitCode.PASSED
-
-
-def _print_document(document: Mapping[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
-    if as_json:
-        print_json(document)
-    else:
-        typer.echo(render(document, stdout_symbols(), terminal_width()) + "\n")

@@ -1,13 +1,15 @@
-"""Build the `chaosctl run` commands that reports suggest, quoted so that the user can paste them into a shell.
+"""Build the commands that reports suggest, quoted so that the user can paste them into a shell.
 
     chaosctl run --simulate results/two-phase-commit-no-retry/shrink/seed-1.toml
 
-If the user chose another results folder than the default, the command has `--results`, so that the new run goes there
-too.
+If the user chose another results folder than the default, `chaosctl run` gets `--results`, so that the new run goes
+there too.
 """
 
 from pathlib import Path
 
+from chaosctl.analysis.history.files.folder import LATEST_LINK
+from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.support.text import shell_argument
 
 DEFAULT_RESULTS = Path("results")
@@ -28,3 +30,11 @@ def rerun_command(file: str | Path, *options: str) -> str:
     Such a file is always at RESULTS/EXPERIMENT/FOLDER/FILE, so its path tells which results folder the user chose.
     """
     return run_command(file, *options, results=Path(file).parent.parent.parent)
+
+
+def run_argument(run: StoredRun) -> str:
+    """Return this run's argument for `chaosctl report`: the experiment if it is the latest run, else its folder."""
+    experiment = run.folder.parent
+    if (experiment / LATEST_LINK).resolve() != run.folder.resolve():
+        return shell_argument(run.folder)
+    return shell_argument(experiment.name if experiment.parent == DEFAULT_RESULTS else experiment)

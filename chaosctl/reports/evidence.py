@@ -11,9 +11,8 @@ The faults are those that the sequence diagram shows. The command prints the log
 the last finding before the final reads. Those only reveal damage that was done earlier.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
-from itertools import zip_longest
 
 import msgspec
 
@@ -23,11 +22,13 @@ from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.files.findings import CheckResult, Evidence
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import end_of_run_ns
-from chaosctl.analysis.history.request_flow import first_request
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.request_flow import RequestFlow, first_request
+from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import list_active_faults
-from chaosctl.reports.formatting import join_nonempty, time_text
+from chaosctl.reports.formatting import first_paragraph, join_nonempty, time_text
 from chaosctl.reports.sequence.scene import scene_of_failure
-from chaosctl.reports.story import failed_checks, run_argument
+from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -64,27 +65,31 @@ def explain_checks(run: StoredRun) -> list[Explanation]:
 
 
 def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
-    recording = run.recording
-    has_failed = check.result == "fail"
-
     # The check `effects` follows a request through an application. A worker may still process the request long after
     # the client has its answer. So the faults and the transcript cover the request's whole path, not one moment.
     flow = None
     with suppress(BadInput):  # A damaged log must not hide the verdict.
-        flow = first_request(recording, check) if name == "effects" and check.evidence else None
+        flow = first_request(run.recording, check) if name == "effects" and check.evidence else None
+
+    has_failed = check.result == "fail"
+    rows = [("expected", _expectation_text(name, check) if has_failed else "")]
+    rows += [("" if number else "evidence", text) for number, text in enumerate(_finding_texts(check.evidence))]
+    rows.append(("fault", _faults_text(run.recording, check, flow)))
+
     if flow is not None:
         command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)
     else:
         command = _next_command(run, check) if has_failed else ""
+    filled_rows = [(label, text) for label, text in rows if text]
+    return Explanation(printable(name), check.result, printable(check.why), filled_rows, command, check)
 
-    rows = [("expected", _expectation_text(name, check))] if has_failed else []
-    rows += zip_longest(["evidence"] if check.evidence else [], _finding_texts(check.evidence), fillvalue="")
-    if recording.faults and any(finding.time_ns or finding.faults for finding in check.evidence):
-        faults = flow.faults if flow and not check.evidence[0].faults else scene_of_failure(recording, check).faults
-        rows.append(("fault", list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))))
-    return Explanation(
-        printable(name), check.result, printable(check.why), [row for row in rows if row[1]], command, check
-    )
+
+def _faults_text(recording: Recording, check: CheckResult, flow: RequestFlow | None) -> str:
+    """List the faults to blame, or return "" if nothing ties the evidence to a fault or a time."""
+    if not recording.faults or not any(finding.time_ns or finding.faults for finding in check.evidence):
+        return ""
+    faults = flow.faults if flow and not check.evidence[0].faults else scene_of_failure(recording, check).faults
+    return list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))
 
 
 def _finding_texts(findings: list[Evidence]) -> Iterator[str]:
@@ -107,15 +112,7 @@ def _expectation_text(name: str, check: CheckResult) -> str:
             text += " or ..."
         return printable(text)
 
-    first_paragraph, _, _ = describe_check(name).partition("\n\n")
-    return " ".join(first_paragraph.split())
-
-
-def _decisive_ns(run: StoredRun, findings: Sequence[Evidence]) -> int:
-    """Return the time of the last finding before the final reads, else of the last finding, else 0."""
-    times_ns = [finding.time_ns for finding in findings if finding.time_ns is not None]
-    before_final_reads = [time_ns for time_ns in times_ns if time_ns < run.recording.info.end_ns]
-    return max(before_final_reads or times_ns, default=0)
+    return first_paragraph(describe_check(name))
 
 
 def _next_command(run: StoredRun, check: CheckResult) -> str:
@@ -124,7 +121,9 @@ def _next_command(run: StoredRun, check: CheckResult) -> str:
     For a stale read, the transcript starts at the write that it missed. If no finding has a time, there is no span to
     show, so the command opens the HTML report.
     """
-    end_ns = _decisive_ns(run, check.evidence)
+    times_ns = [finding.time_ns for finding in check.evidence if finding.time_ns is not None]
+    before_final_reads = [time_ns for time_ns in times_ns if time_ns < run.recording.info.end_ns]
+    end_ns = max(before_final_reads or times_ns, default=0)
     if not end_ns:
         return f"chaosctl report --html {run_argument(run)}"
     earlier_findings = [finding for finding in check.evidence if (finding.time_ns or 0) <= end_ns]

@@ -28,9 +28,9 @@ from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import Outage, outages_of
+from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import fault_clause, message_limit, name_nodes
 from chaosctl.reports.formatting import span_text, time_text
-from chaosctl.reports.story import run_argument
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import plural, printable
 

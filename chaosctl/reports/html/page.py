@@ -1,10 +1,9 @@
-"""The HTML page of one run: the verdict, a sequence diagram, charts over time, the evidence, and the metrics.
+"""The HTML page of a run folder.
 
-This module collects the values for templates/run.html.j2, and sets up Jinja for all pages. CSS and JavaScript are
-copied into each page, so that it is a single file.
+For an ordinary run, templates/run.html.j2 shows the verdict, a sequence diagram, charts over time, the evidence, and
+the metrics. If `chaosctl explore` made the run, templates/findings.html.j2 shows a diagram for each bug that it found.
 
-It also renders the page of findings that `chaosctl explore` writes for an application. That page has a sequence diagram
-for each bug that was found.
+This module collects their values. `render_template` copies the CSS and JavaScript into a page, so that it is one file.
 """
 
 from functools import cache
@@ -75,10 +74,12 @@ def drawing_of(recording: Recording, check: CheckResult) -> str | None:
 def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
     scale = Scale(max(1, phases.end_ns))
-    story = story_of(run, report_option="--transcript")
+    story = story_of(run, report_options=["--transcript"])
     title = f"{story.verdict}: {story.name}"
     if run.baseline is not None and run.is_worse:
         title = f"fail: {baseline_text.title(run.baseline)}"
+    explanations = explain_checks(run)
+    drawings = [Markup(drawing_of(run.recording, one.check) or "") for one in explanations]  # noqa: S704 - escaped.
     return render_template(
         "run.html.j2",
         title=title,
@@ -95,7 +96,7 @@ def _run_page(run: StoredRun) -> str:
         operations=plots.latency_plot(run, scale),
         has_charts=len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
-        evidence=[(one, _markup(drawing_of(run.recording, one.check))) for one in explain_checks(run)],
+        evidence=zip(explanations, drawings, strict=True),
         folder=printable(str(run.folder)),
     )
 
@@ -129,7 +130,3 @@ def _environment() -> Environment:
         content = (TEMPLATES / file).read_text(encoding="utf-8")
         environment.globals[name] = Markup(content)  # noqa: S704 - our own files.
     return environment
-
-
-def _markup(svg: str | None) -> Markup | None:
-    return None if svg is None else Markup(svg)  # noqa: S704 - a drawing escapes all that it shows.

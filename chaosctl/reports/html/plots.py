@@ -25,7 +25,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NOT_SENT, Operation
+from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
@@ -79,6 +79,9 @@ MAX_WINDOWS = 300
 OPERATIONS_PER_WINDOW = 3
 
 
+# What all plots share.
+
+
 @dataclass(frozen=True)
 class Scale:
     """Maps the time from 0 to `end_ns` onto the x axis."""
@@ -104,14 +107,25 @@ class Band:
     name: str
     x: float
     width: float
-    kind: str = ""
-    where: str = ""
+    kind: str
+    where: str
 
 
 def fault_bands(phases: Phases, scale: Scale) -> list[Band]:
     """Return a band for each occurrence of a fault within the scale."""
     visible = (fault for fault in phases.faults if fault.start_ns <= scale.end_ns)
     return [_band(fault, scale) for fault in islice(visible, MAX_BANDS)]
+
+
+def _band(fault: FaultPeriod, scale: Scale) -> Band:
+    left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
+    where = affected_nodes(fault.row)
+    name = printable(f"{name_and_kind(fault.row)} {where}")
+    width = round(max(MIN_BAND_WIDTH, right - left), 2)
+    return Band(name=name, x=left, width=width, kind=printable(fault.row.kind), where=printable(where))
+
+
+# The operations as points.
 
 
 @dataclass(frozen=True)
@@ -136,23 +150,6 @@ class LatencyPlot:
     def is_thinned(self) -> bool:
         """Whether some points stand for several operations."""
         return any(len(group.drawn) < group.count for group in self.groups)
-
-
-@dataclass(frozen=True)
-class AvailabilitySpan:
-    """A time span with one availability, from 0 to 1."""
-
-    x: float
-    width: float
-    share: float
-    text: str
-
-
-class AvailabilityRow(NamedTuple):
-    """The availability of one node, or of the whole system, over time."""
-
-    label: str
-    spans: list[AvailabilitySpan]
 
 
 def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
@@ -182,6 +179,112 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
     return LatencyPlot(groups, ticks, timeout_y)
 
 
+class _Point(NamedTuple):
+    x: float
+    y: float
+    call: Call | None
+    """None for a message that a broker lost."""
+
+    @property
+    def text(self) -> str:
+        return _operation_text(self.call) if self.call else "a broker lost this message"
+
+
+class _LatencyAxis(NamedTuple):
+    """A logarithmic axis from 10**low_power to 10**high_power nanoseconds."""
+
+    low_power: int
+    high_power: int
+
+    @classmethod
+    def around(cls, calls: Sequence[Call]) -> "_LatencyAxis":
+        """Return the shortest axis that holds all latencies. Without any, it starts at 1 ms."""
+        latencies_ns = [call.latency_ns for call in calls if call.error != NOT_SENT and call.latency_ns > 0]
+        low = math.floor(math.log10(min(latencies_ns, default=NS_PER_MS)))
+        high = math.ceil(math.log10(max(latencies_ns, default=NS_PER_MS)))
+        return cls(low, max(high, low + 1))
+
+    def y(self, latency_ns: float) -> float:
+        decades = math.log10(max(latency_ns, 10**self.low_power)) - self.low_power
+        share = decades / (self.high_power - self.low_power)
+        return round(BOTTOM_Y - share * (BOTTOM_Y - TOP_Y), 1)
+
+    def ticks(self) -> Iterator[tuple[float, str]]:
+        """Yield (y, label) for each power of ten."""
+        for power in range(self.low_power, self.high_power + 1):
+            latency_ns = 10**power
+            label = f"{latency_ns / NS_PER_MS:g} ms" if latency_ns < NS_PER_S else f"{latency_ns / NS_PER_S:g} s"
+            yield self.y(latency_ns), label
+
+
+def _operation_text(call: Call) -> str:
+    """Return an operation's tooltip: client, request, node, result and times."""
+    invoked, completed = call.invoked, call.completed
+    argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
+    request = f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}"
+    if completed is None:
+        return printable(f"{request}: no answer")
+    if call.error == NOT_SENT:
+        return printable(f"{invoked.f}{argument} for {invoked.node} was not sent, {time_text(invoked.time)}")
+
+    answer = completed.error if completed.error else completed.value
+    result = "" if answer is None else f" {printable_json(answer)}"
+    time_span = f"{time_text(invoked.time)} to {time_text(completed.time)}"
+    return printable(f"{request}: {completed.type}{result}, {time_span}")
+
+
+def _result_of(call: Call, demand: Demand) -> str:
+    """Return one of RESULTS."""
+    if call.error == NOT_SENT:
+        return "not-sent"
+    return "starting" if call.due_ns < demand.startup_end_ns and not call.is_in_time else demand.result_of(call)
+
+
+def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[_Point]:
+    """Yield a point for each write that `lost-writes` counts. A broker's message has no latency, and lies on top."""
+    measured = overall_value(run, "lost-writes")
+    if measured is None or not measured.value:
+        return
+    calls_by_row = {row.index: call for call in calls_of(run.recording) for row in call.rows}
+    for write in sorted(lost_writes(run.recording).writes, key=lambda write: (write.time_ns, write.row_index or 0)):
+        if write.row_index is None:
+            yield _Point(scale.x(write.time_ns), TOP_Y, None)
+        else:
+            call = calls_by_row[write.row_index]
+            yield _Point(scale.x(call.due_ns), max(TOP_Y, axis.y(call.latency_ns)), call)
+
+
+def _thin_out(points: list[_Point]) -> list[_Point]:
+    """Return one point per cell of a grid just coarse enough. Unlike a random sample, this keeps every outlier."""
+    remaining = points
+    cell_size = FIRST_CELL_SIZE
+    while len(remaining) > MAX_POINTS_PER_RESULT:
+        by_cell = {(point.x // cell_size, point.y // cell_size): point for point in points}
+        remaining = list(by_cell.values())
+        cell_size *= CELL_GROWTH
+    return remaining
+
+
+# Availability over time.
+
+
+@dataclass(frozen=True)
+class AvailabilitySpan:
+    """A time span with one availability, from 0 to 1."""
+
+    x: float
+    width: float
+    share: float
+    text: str
+
+
+class AvailabilityRow(NamedTuple):
+    """The availability of one node, or of the whole system, over time."""
+
+    label: str
+    spans: list[AvailabilitySpan]
+
+
 def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRow]:
     """Return availability over time: of the whole system, then of each node that clients use, the worst if many."""
     calls = workload_calls(recording)
@@ -208,54 +311,6 @@ def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRo
     return [AvailabilityRow("all nodes", _availability_spans(windows, scale)), *rows[:MAX_NODES]]
 
 
-class _Point(NamedTuple):
-    x: float
-    y: float
-    call: Call | None
-    """None for a message that a broker lost."""
-
-    @property
-    def text(self) -> str:
-        return _operation_text(self.call.invoked, self.call.completed) if self.call else "a broker lost this message"
-
-
-class _LatencyAxis(NamedTuple):
-    """A logarithmic axis from 10**low_power to 10**high_power nanoseconds."""
-
-    low_power: int
-    high_power: int
-
-    @classmethod
-    def around(cls, calls: Sequence[Call]) -> "_LatencyAxis":
-        """Return the shortest axis that holds all latencies. Without any, it starts at 1 ms."""
-        latencies_ns = [call.latency_ns for call in calls if call.error != NOT_SENT and call.latency_ns > 0]
-        low = math.floor(math.log10(min(latencies_ns, default=NS_PER_MS)))
-        high = math.ceil(math.log10(max(latencies_ns, default=NS_PER_MS)))
-        return cls(low, max(high, low + 1))
-
-    def y(self, latency_ns: float) -> float:
-        decades = math.log10(max(latency_ns, 10**self.low_power)) - self.low_power
-        share = decades / (self.high_power - self.low_power)
-        return round(BOTTOM_Y - share * (BOTTOM_Y - TOP_Y), 1)
-
-    def ticks(self) -> Iterator[tuple[float, str]]:
-        """Yield (y, label) for each power of ten."""
-        for power in range(self.low_power, self.high_power + 1):
-            latency_ns = 10**power
-            if latency_ns < NS_PER_S:
-                yield self.y(latency_ns), f"{latency_ns / NS_PER_MS:g} ms"
-            else:
-                yield self.y(latency_ns), f"{latency_ns / NS_PER_S:g} s"
-
-
-def _band(fault: FaultPeriod, scale: Scale) -> Band:
-    left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
-    where = affected_nodes(fault.row)
-    name = printable(f"{name_and_kind(fault.row)} {where}")
-    width = round(max(MIN_BAND_WIDTH, right - left), 2)
-    return Band(name=name, x=left, width=width, kind=printable(fault.row.kind), where=printable(where))
-
-
 def _window_length_ns(end_ns: int, ideal_count: int) -> int:
     """Return the round length of a window, such as 100 or 250 ms, that gives a count closest to `ideal_count`.
 
@@ -270,53 +325,6 @@ def _window_length_ns(end_ns: int, ideal_count: int) -> int:
 def _unavailable_area(spans: Sequence[AvailabilitySpan]) -> float:
     """Rate how bad a row is: the width of each span, weighted by the share of its operations that were unavailable."""
     return sum((1 - span.share) * span.width for span in spans)
-
-
-def _operation_text(invoked: Operation, completed: Operation | None) -> str:
-    """Return an operation's tooltip: client, request, node, result and times."""
-    argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
-    request = f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}"
-    if completed is None:
-        return printable(f"{request}: no answer")
-    if completed.error and completed.error[0] == NOT_SENT:
-        return printable(f"{invoked.f}{argument} for {invoked.node} was not sent, {time_text(invoked.time)}")
-
-    answer = completed.error if completed.error else completed.value
-    result = "" if answer is None else f" {printable_json(answer)}"
-    time_span = f"{time_text(invoked.time)} to {time_text(completed.time)}"
-    return printable(f"{request}: {completed.type}{result}, {time_span}")
-
-
-def _result_of(call: Call, demand: Demand) -> str:
-    """Return one of RESULTS."""
-    if call.error == NOT_SENT:
-        return "not-sent"
-    return "starting" if call.due_ns < demand.startup_end_ns and not call.is_in_time else demand.result_of(call)
-
-
-def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[_Point]:
-    """Yield a point for each write that `lost-writes` counts. A broker's message has no latency, and lies on top."""
-    measured = overall_value(run, "lost-writes")
-    if measured is None or not measured.value:
-        return
-    calls_by_row = {row.index: call for call in calls_of(run.recording) for row in call.rows}
-    for write in lost_writes(run.recording).writes:
-        if write.row_index is None:
-            yield _Point(scale.x(write.time_ns), TOP_Y, None)
-        else:
-            call = calls_by_row[write.row_index]
-            yield _Point(scale.x(call.due_ns), max(TOP_Y, axis.y(call.latency_ns)), call)
-
-
-def _thin_out(points: list[_Point]) -> list[_Point]:
-    """Return one point per cell of a grid just coarse enough. Unlike a random sample, this keeps every outlier."""
-    remaining = points
-    cell_size = FIRST_CELL_SIZE
-    while len(remaining) > MAX_POINTS_PER_RESULT:
-        by_cell = {(point.x // cell_size, point.y // cell_size): point for point in points}
-        remaining = list(by_cell.values())
-        cell_size *= CELL_GROWTH
-    return remaining
 
 
 def _availability_spans(windows: Sequence[Window], scale: Scale) -> list[AvailabilitySpan]:
