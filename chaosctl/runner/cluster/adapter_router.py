@@ -1,4 +1,8 @@
-"""The router of services. It carries only what clients and adapters say to each other."""
+"""The router of services. It carries only what clients and adapters say to each other.
+
+Services reach each other through sockets. In an application, `Traffic` labels and logs that traffic, so this router
+hands it the messages of clients too. A fault can then wait for either kind.
+"""
 
 from functools import partial
 
@@ -30,31 +34,31 @@ class AdapterRouter(Router):
         self.message_count += 1
         return self.message_count
 
-    def _send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
+    def send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Route a request or its answer.
 
         If a fault resets a labelled message, the client learns that at once, as with TCP, and does not wait for its
         timeout.
         """
         if envelope.service_ns is not None:
-            self._clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
+            self.clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
         if self.labeller is None:
-            super()._send(sender, envelope, header, line)
+            super().send(sender, envelope, header, line)
             return
 
         message = MessageInTransit(self.new_message_id(), sender, envelope.dest, header.type, len(line))
         self.labeller.saw_client_message(message, envelope.body)
-        now_ns = self._runtime.now_ns()
+        now_ns = self.runtime.now_ns()
         delivery = self.network.route(message, now_ns)
-        self._carry_out(message, delivery, line, now_ns)
+        self.carry_out(message, delivery, line, now_ns)
         if delivery.dropped == RESET:
-            if self._is_client(message.dest):
+            if self.is_client(message.dest):
                 client, msg_id = message.dest, header.in_reply_to
             else:
                 client, msg_id = message.source, header.msg_id
-            self._runtime.call_at(now_ns, partial(self._clients.connection_broke, client, msg_id))
+            self.runtime.call_at(now_ns, partial(self.clients.connection_broke, client, msg_id))
 
-    def _deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
-        if message.dest in self._nodes:
-            self._clients.adapter_received(message.source)
-        return super()._deliver(message, line)
+    def deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
+        if message.dest in self.nodes:
+            self.clients.adapter_received(message.source)
+        return super().deliver(message, line)

@@ -4,8 +4,8 @@ All messages of both runtimes pass through here, so partitions, delays and the m
 example, n1 writes a line for n2:
 
 1. `route_node_line` decodes as much of the line as routing needs.
-2. `_send` logs the message, and shows it to the listener, since a fault may be waiting for just this message.
-3. The `Network` decides to drop, hold, delay or duplicate it, and `_carry_out` does that.
+2. `send` logs the message, and shows it to the listener, since a fault may be waiting for just this message.
+3. The `Network` decides to drop, hold, delay or duplicate it, and `carry_out` does that.
 4. After the latency, `_arrive` writes the line to the stdin of n2, unless the link was cut in the meantime.
 
 The sender is the process that wrote the line, not its `src`, since nodes may forward messages.
@@ -51,7 +51,6 @@ DropReason = Literal["dest-dead", "inbox-full", "late", "never-asked", "nobody-a
 
 MAX_QUOTED_BYTES = 200
 """How much of a malformed line is recorded."""
-
 
 MAX_JSON_DEPTH = 100
 """Deeper nesting could overflow the stack of code that walks a message recursively."""
@@ -102,13 +101,17 @@ class Listener(Protocol):
 
 
 class Router:
-    """Decodes, logs, routes and delivers messages."""
+    """Decodes, logs, routes and delivers messages.
+
+    A subject may name a subclass in `Subject.router_class`. That overrides `send` to see each message before the
+    network does, or `deliver` to see it afterwards.
+    """
 
     has_labels = False
     """See `Control.has_labels`."""
 
     # These two need the router themselves, so `connect` sets them.
-    _clients: Clients
+    clients: Clients
     _listener: Listener
 
     def __init__(
@@ -124,18 +127,18 @@ class Router:
         """Messages sent so far, which is also the id of the latest."""
         self.on_peer_message: Callable[[str], None] = lambda _sender: None
         """Called with each node that sends a message to a node or to a Maelstrom service."""
-        self._runtime = runtime
+        self.runtime = runtime
         self._members = members
         self._journal = journal
         self._maelstrom_services = maelstrom_services
         self._distrusts_lines = members.program.may_write_anything
-        self._nodes = members.by_name
+        self.nodes = members.by_name
         self._logs_messages = journal.recorder.messages_wanted
         self._held_lines: dict[int, bytes] = {}  # Lines that a fault holds back, by message id.
 
     def connect(self, clients: Clients, listener: Listener) -> None:
         """Set the remaining receivers of messages. Call this before the first node starts."""
-        self._clients = clients
+        self.clients = clients
         self._listener = listener
 
     # Entry points.
@@ -161,7 +164,7 @@ class Router:
             header = decode_header(envelope.body)
         except msgspec.MsgspecError as error:
             # A JSON object for a client is an answer with a bad field. Anything else is not a message at all.
-            is_answer = self._is_client(envelope.dest) and bytes(envelope.body).startswith(b"{")
+            is_answer = self.is_client(envelope.dest) and bytes(envelope.body).startswith(b"{")
             self._report_bad_line(node, MalformedAnswer if is_answer else MalformedLine, line, str(error))
             return
         if envelope.src != node:
@@ -179,52 +182,52 @@ class Router:
 
     def remove_effect(self, effect: Effect) -> None:
         """Remove an effect from the network, and send the messages that it held back."""
-        for message, delivery in self.network.remove_effect(effect, self._runtime.now_ns()):
-            self._carry_out(message, delivery, self._held_lines.pop(message.id), self._runtime.now_ns())
+        for message, delivery in self.network.remove_effect(effect, self.runtime.now_ns()):
+            self.carry_out(message, delivery, self._held_lines.pop(message.id), self.runtime.now_ns())
 
     def home(self, name: str) -> str | None:
         """Return the node itself, or the node that a client is attached to. None for an unknown name."""
-        if name in self._nodes:
+        if name in self.nodes:
             return name
-        client = self._clients.find_client(name)
+        client = self.clients.find_client(name)
         return client.home if client else None
+
+    def is_client(self, name: str) -> bool:
+        return self.clients.find_client(name) is not None
 
     # From the sender into the network.
 
     def _route_by_destination(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Pass a node's message to the network, or to `Members` if it answers init."""
-        if envelope.dest in self._nodes or envelope.dest in self._maelstrom_services:
+        if envelope.dest in self.nodes or envelope.dest in self._maelstrom_services:
             self.on_peer_message(node)
-            self._send(node, envelope, header, line)
+            self.send(node, envelope, header, line)
         elif envelope.dest == INIT_CLIENT:
             self._members.saw_init_reply(node, header.type, header.in_reply_to)
-            self._clients.node_restarted(node)
-        elif self._is_client(envelope.dest):
-            self._send(node, envelope, header, line)
+            self.clients.node_restarted(node)
+        elif self.is_client(envelope.dest):
+            self.send(node, envelope, header, line)
         else:
             self._report_bad_line(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
-
-    def _is_client(self, name: str) -> bool:
-        return self._clients.find_client(name) is not None
 
     def _encode_and_send(self, src: str, dest: str, header: Header, body: dict[str, Any]) -> None:
         encoded_body = encode(body)
         line = ENVELOPE_TEMPLATE % (src.encode(), dest.encode(), encoded_body)
-        self._send(src, Envelope(src, dest, msgspec.Raw(encoded_body)), header, line)
+        self.send(src, Envelope(src, dest, msgspec.Raw(encoded_body)), header, line)
 
-    def _send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
+    def send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Log a message, show it to the listener, and let the network decide what becomes of it."""
         self.message_count += 1
-        now_ns = self._runtime.now_ns()
+        now_ns = self.runtime.now_ns()
         message = MessageInTransit(self.message_count, sender, envelope.dest, header.type, len(line))
         if self._logs_messages:
             self._log_sent(message, envelope, header, now_ns)
         if header.type in self._listener.wanted_types:
             self._listener.saw_message(sender, envelope.dest, header.type)
-            now_ns = self._runtime.now_ns()  # Log the delivery after the faults that this message triggered.
-        self._carry_out(message, self.network.route(message, now_ns), line, now_ns)
+            now_ns = self.runtime.now_ns()  # Log the delivery after the faults that this message triggered.
+        self.carry_out(message, self.network.route(message, now_ns), line, now_ns)
 
-    def _carry_out(self, message: MessageInTransit, delivery: Delivery, line: bytes, now_ns: int) -> None:
+    def carry_out(self, message: MessageInTransit, delivery: Delivery, line: bytes, now_ns: int) -> None:
         """Carry out the network's decision: hold the message, drop it, or schedule the arrival of each copy."""
         if delivery.held:
             self._held_lines[message.id] = line
@@ -239,18 +242,18 @@ class Router:
                 self._arrive(message, line, delivery, now_ns)
             else:
                 arrive = partial(self._arrive, message, line, delivery)
-                self._runtime.call_at(due_ns, arrive, self.network.rank(message, due_ns))
+                self.runtime.call_at(due_ns, arrive, self.network.rank(message, due_ns))
 
     # From the network to the destination.
 
     def _arrive(self, message: MessageInTransit, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
         """Deliver a message that is due, unless its link was cut while it was in transit."""
-        now_ns = self._runtime.now_ns() if now_ns is None else now_ns
+        now_ns = self.runtime.now_ns() if now_ns is None else now_ns
         blocking_fault = self.network.blocking_fault(message)
         if blocking_fault is not None:
             self._log_dropped(message, "cut", [blocking_fault])
             return
-        drop_reason = self._deliver(message, line)
+        drop_reason = self.deliver(message, line)
         if drop_reason:
             self._log_dropped(message, drop_reason, list(delivery.faults))
             if drop_reason == "dest-dead" and len(delivery.deliver_at) == 1:  # A duplicate might still reach the node.
@@ -260,9 +263,9 @@ class Router:
             row = MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults))
             self._journal.message(row)
 
-    def _deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
+    def deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
         """Pass a line to its destination. Return None on success."""
-        if message.dest in self._nodes:
+        if message.dest in self.nodes:
             return self._deliver_to_node(message.dest, line)
         if message.dest in self._maelstrom_services:
             return self._deliver_to_maelstrom_service(message, line)
@@ -271,7 +274,7 @@ class Router:
     def _deliver_to_node(self, node: str, line: bytes) -> DropReason | None:
         if not self._members.is_listening(node):
             return "dest-dead"
-        if not self._runtime.deliver(node, line):
+        if not self.runtime.deliver(node, line):
             self._journal.event(InboxFull, node=node)
             return "inbox-full"
         return None
@@ -282,9 +285,9 @@ class Router:
         client = message.dest
         try:
             envelope = decode_envelope(line)
-            if self._clients.receive(client, bytes(envelope.body)):
+            if self.clients.receive(client, bytes(envelope.body)):
                 return None
-            if self._clients.may_have_sent(client, decode_header(envelope.body).in_reply_to):
+            if self.clients.may_have_sent(client, decode_header(envelope.body).in_reply_to):
                 return "late"
             self._report_bad_line(node, NeverAsked, line, f"{client} sent no request with this msg_id")
             return "never-asked"
@@ -313,8 +316,8 @@ class Router:
 
     def _refuse_connection(self, sender: str, line: bytes) -> None:
         """If a client sent this line, let it know that its node is down."""
-        if self._is_client(sender):
-            self._clients.request_found_node_down(sender, decode_header(decode_envelope(line).body).msg_id)
+        if self.is_client(sender):
+            self.clients.request_found_node_down(sender, decode_header(decode_envelope(line).body).msg_id)
 
     # Recording.
 

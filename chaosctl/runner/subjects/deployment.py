@@ -50,7 +50,10 @@ class Parts(NamedTuple):
 
 
 class Deployment:
-    """The steps of a run in which subjects differ, in the order in which the `Conductor` takes them."""
+    """The steps of a run in which subjects differ, in the order in which the `Conductor` takes them.
+
+    Each method has a default that suits plain nodes, and a subclass may override any of them.
+    """
 
     every_node_serves = False
     """Whether no node may leave an operation to its leader, so that each must serve again after a fault."""
@@ -81,20 +84,21 @@ class Deployment:
         await self.parts.backends.start_all()
         ready_nodes: list[str] = []
         for nodes in self.parts.experiment.system.start_order():
-            await self._prepare_start(ready_nodes)
-            await self._start_group(nodes)
-            if not self._can_go_on():
-                raise RunError(self._why_not_ready())
+            await self.prepare_start(ready_nodes)
+            await self.start_group(nodes)
+            if not self.can_go_on():
+                raise RunError(_why_not_ready(self.parts.members, self.parts.journal))
             ready_nodes += nodes
-        await self._prepare_start(ready_nodes)
+        await self.prepare_start(ready_nodes)
 
-    async def _prepare_start(self, ready_nodes: list[str]) -> None:
+    async def prepare_start(self, ready_nodes: list[str]) -> None:
         """Do what must happen before the next nodes or the clients start."""
 
-    async def _start_group(self, nodes: list[str]) -> None:
+    async def start_group(self, nodes: list[str]) -> None:
+        """Start nodes that do not depend on each other, and wait until each is ready or has failed."""
         await self.parts.members.start_all(nodes)
 
-    def _can_go_on(self) -> bool:
+    def can_go_on(self) -> bool:
         """Return whether the run continues without the nodes that failed to start."""
         return self.parts.members.is_any_up()
 
@@ -116,10 +120,10 @@ class Deployment:
 
     async def read_finally(self) -> None:
         """Let the system settle, then send the last operations of the history."""
-        await self.parts.clock.sleep(self._settle_ns())
+        await self.parts.clock.sleep(self.settle_ns())
         await self.recovery.wait(self.recovery.read_finally)
 
-    def _settle_ns(self) -> int:
+    def settle_ns(self) -> int:
         """Return how long the system is left in silence before the final reads."""
         return self.parts.settle_ns
 
@@ -127,31 +131,23 @@ class Deployment:
         """Wait until all operations succeed again. The history is closed by now."""
         await self.recovery.wait(self.recovery.wait_for_all)
 
-    # A failed start.
-
-    def _why_not_ready(self) -> str:
-        """Return the error message for a failed start, which names each reason once."""
-        members = self.parts.members
-        nodes_by_reason: dict[str, list[str]] = {}
-        for node in members.names:
-            if node in members.start_failures:
-                reason = members.start_failures[node] + self._stdout_hint(node)
-                nodes_by_reason.setdefault(reason, []).append(node)
-        reasons = (f"{_abbreviate(nodes)} {reason}" for reason, nodes in nodes_by_reason.items())
-        return "the system did not start: " + "; ".join(reasons)
-
-    def _stdout_hint(self, node: str) -> str:
-        """Return a clause about the first invalid line that a node wrote before time 0, or "" if it wrote none."""
-        malformed = self.parts.journal.first_malformed_lines.get(node)
-        if malformed is None:
-            return ""
-        line = malformed.line[:MAX_QUOTED_CHARS]
-        advice = malformed.why if line.startswith("{") else "write log lines to stderr"
-        return f", and wrote {line!r} to stdout, which is not a message: {advice}"
-
 
 Deploy = Callable[[Parts], Deployment]
 """Makes the deployment of a run. `Subject.install` yields it."""
+
+
+def _why_not_ready(members: Members, journal: Journal) -> str:
+    """Return the error message for a failed start, which names each reason once."""
+    nodes_by_reason: dict[str, list[str]] = {}
+    for node in members.names:
+        if reason := members.start_failures.get(node):
+            if malformed := journal.first_malformed_lines.get(node):
+                line = malformed.line[:MAX_QUOTED_CHARS]
+                advice = malformed.why if line.startswith("{") else "write log lines to stderr"
+                reason += f", and wrote {line!r} to stdout, which is not a message: {advice}"
+            nodes_by_reason.setdefault(reason, []).append(node)
+    reasons = (f"{_abbreviate(nodes)} {reason}" for reason, nodes in nodes_by_reason.items())
+    return "the system did not start: " + "; ".join(reasons)
 
 
 def _abbreviate(names: Sequence[str]) -> str:

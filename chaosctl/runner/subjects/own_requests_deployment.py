@@ -133,8 +133,8 @@ class OwnRequestsDeployment(ServiceDeployment):
         return lambda: copies.run(next(turns))
 
     def _check_redis_databases(self) -> None:
-        if self._router.labeller is not None:
-            self._queries.check_redis_databases(self._router.labeller.redis_databases)
+        if self.router.labeller is not None:
+            self._queries.check_redis_databases(self.router.labeller.redis_databases)
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
         """Return `Trials` for a file with trials. Their client watches the outcome and messages of each request."""
@@ -143,8 +143,8 @@ class OwnRequestsDeployment(ServiceDeployment):
             return super().make_driver(schedule, search)
         client = TrialClient(parts.experiment.system, self._relay, parts.members, parts.journal, parts.clock)
         watcher = ChangeWatcher(parts.experiment, self._queries)
-        assert self._router.labeller, "the messages of an application have labels"
-        self._router.labeller.observers += [client.saw_message, watcher.saw_message]
+        assert self.router.labeller, "the messages of an application have labels"
+        self.router.labeller.observers += [client.saw_message, watcher.saw_message]
         return Trials(self._application, watcher, client, schedule, self.recovery, search)
 
     async def read_finally(self) -> None:
@@ -161,7 +161,7 @@ class OwnRequestsDeployment(ServiceDeployment):
     async def wait_for_writes(self) -> None:
         """Send no more probes after trials: the last one has ended with its own."""
         if self.parts.experiment.has_trials:
-            self._report_unused_servers()
+            self.report_unused_servers()
         else:
             await super().wait_for_writes()
 

@@ -72,7 +72,7 @@ class PatternSubject(Subject):
 
     # Defaults.
 
-    def _inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
+    def inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
         options = self.pattern.options(**self.experiment.system.options)
         return {name: getattr(options, name) for name in workload_class.Options.inherited_from_pattern}
 
@@ -85,7 +85,7 @@ class PatternSubject(Subject):
             settle_s = max(self.pattern.grace, workload.settle)
         return settle_s + self.extra_recovery_s if settle_s else 0.0
 
-    def _with_own_checks(self, names: list[str]) -> list[str]:
+    def with_own_checks(self, names: list[str]) -> list[str]:
         return [*self.pattern.checks, "durable-answers", "progress", *names]
 
     def message_types(self) -> list[str]:

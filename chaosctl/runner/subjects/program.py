@@ -33,7 +33,7 @@ class ProgramDeployment(Deployment):
         self._longest_silence_ns = max(self._longest_silence_ns, now_ns - self._last_sent_ns.get(sender, now_ns))
         self._last_sent_ns[sender] = now_ns
 
-    def _settle_ns(self) -> int:
+    def settle_ns(self) -> int:
         if not self.parts.workload.settle:  # Its nodes do not work in the background.
             return self.parts.settle_ns
         return max(self.parts.settle_ns, min(GOSSIP_ROUNDS * self._longest_silence_ns, MAX_SETTLE_NS))

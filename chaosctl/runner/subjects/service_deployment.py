@@ -35,11 +35,11 @@ class ServiceDeployment(Deployment):
         self._carrier = carrier
         self._why_no_power_cut = why_no_power_cut
         assert isinstance(parts.router, AdapterRouter), "the subject has chosen it"
-        self._router = parts.router
+        self.router = parts.router
         self._servers = [parts.members.by_name[node] for node in parts.experiment.system.servers()]
         parts.members.may_restart = self._is_no_server_starting
         if parts.experiment.is_application:
-            self._router.label_with(Traffic(parts.experiment.system, parts.journal, self._router.new_message_id))
+            self.router.label_with(Traffic(parts.experiment.system, parts.journal, self.router.new_message_id))
 
     def _is_no_server_starting(self) -> bool:
         """Many programs exit at once without their server. Restarting them again and again would take its CPU."""
@@ -49,12 +49,12 @@ class ServiceDeployment(Deployment):
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
         report = self.parts.journal.beyond_network_faults
         runtime.on_signal = self._carrier.repeat_signal
-        await self._carrier.carry(self._router.network, runtime, runtime.root_pids, report, self._router.labeller)
+        await self._carrier.carry(self.router.network, runtime, runtime.root_pids, report, self.router.labeller)
 
-    async def _prepare_start(self, ready_nodes: list[str]) -> None:
+    async def prepare_start(self, ready_nodes: list[str]) -> None:
         await self._carrier.prepare_start(ready_nodes)
 
-    async def _start_group(self, nodes: list[str]) -> None:
+    async def start_group(self, nodes: list[str]) -> None:
         """Also wait for containers that exit at first, and rely on their `restart`."""
         clock = self.parts.clock
         deadlines_ns = {
@@ -63,7 +63,7 @@ class ServiceDeployment(Deployment):
             for node in self.parts.placement.get(name, ())
             if service.container and service.container.restarts
         }
-        await super()._start_group(nodes)
+        await super().start_group(nodes)
         failed = self.parts.members.start_failures
 
         def may_still_start(node: str) -> bool:
@@ -71,9 +71,9 @@ class ServiceDeployment(Deployment):
 
         await clock.wait_while(lambda: bool(failed) and all(map(may_still_start, failed)))
 
-    def _can_go_on(self) -> bool:
+    def can_go_on(self) -> bool:
         """Require every node: a service that does not start is an error in the file, and no finding."""
-        return super()._can_go_on() and not self.parts.members.start_failures
+        return super().can_go_on() and not self.parts.members.start_failures
 
     async def preflight(self) -> None:
         """Try each operation of the workload, and compare its result."""
@@ -106,7 +106,7 @@ class ServiceDeployment(Deployment):
 
     async def wait_for_writes(self) -> None:
         """Also report the servers that no program has used, and clean up a service that outlives the run."""
-        self._report_unused_servers()
+        self.report_unused_servers()
 
         services = self.parts.experiment.system.services.values()
         tally = self.parts.clients.tally
@@ -117,9 +117,10 @@ class ServiceDeployment(Deployment):
             # messages in it. The final reads release those locks and drain those messages.
             await self.recovery.read_finally(timeout_ns=0)
 
-    def _report_unused_servers(self) -> None:
+    def report_unused_servers(self) -> None:
+        """Record each server to which no program has connected, so that its faults cannot count as survived."""
         system = self.parts.experiment.system
         for name in system.servers():
-            if name not in self._router.network.connected_nodes and name not in system.left_out_nodes():
+            if name not in self.router.network.connected_nodes and name not in system.left_out_nodes():
                 why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
                 self.parts.journal.beyond_network_faults(name, why)

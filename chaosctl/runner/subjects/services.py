@@ -49,14 +49,14 @@ class ServicesSubject(Subject):
             workload.declare(self.experiment.system.services)
         return workload
 
-    def _with_own_checks(self, names: list[str]) -> list[str]:
+    def with_own_checks(self, names: list[str]) -> list[str]:
         experiment = self.experiment
         own_names = ["changes"] if experiment.has_trials else []
         if experiment.expect.effects and experiment.system.operations():
             own_names.append("effects")
         if experiment.has_own_requests:
             names = [*own_names, *names] or ["answers"]
-        return super()._with_own_checks(names)
+        return super().with_own_checks(names)
 
     # What it needs from the machine.
 

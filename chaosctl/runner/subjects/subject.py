@@ -74,10 +74,10 @@ class Subject:
 
     def make_workload(self, workload_class: type[Workload]) -> Workload:
         """Return a new workload with the options of the file."""
-        options = self._inherited_options(workload_class) | self.experiment.workload.options
+        options = self.inherited_options(workload_class) | self.experiment.workload.options
         return workload_class(workload_class.Options(**options), self.serving_nodes, self.placement)
 
-    def _inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
+    def inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
         """Return the options that a workload takes from the subject, such as the number of accounts."""
         return {}
 
@@ -89,10 +89,10 @@ class Subject:
     def check_names(self) -> tuple[str, ...]:
         """The checks of a run without duplicates: those that the file names, and those that it gets anyway."""
         expect = self.experiment.expect
-        return tuple(dict.fromkeys(self._with_own_checks([*expect.checks, *expect.violates])))
+        return tuple(dict.fromkeys(self.with_own_checks([*expect.checks, *expect.violates])))
 
-    def _with_own_checks(self, names: list[str]) -> list[str]:
-        """Add the checks that need no mention. A file that expects nothing gets none."""
+    def with_own_checks(self, names: list[str]) -> list[str]:
+        """Return the checks that a file names, with those that need no mention. One that expects nothing gets none."""
         return [*names, "answers", "progress"] if names or self.experiment.expect.thresholds else []
 
     def message_types(self) -> list[str]:
