@@ -70,6 +70,7 @@ class Conductor:
         """Start and try the subject, then set time 0. Raises RunError if it does not work."""
         await self.deployment.start()
         await self.deployment.preflight()
+        await self.deployment.prepare_load()
         self.journal.begin()
         self.lateness.begin()
         self._flush_periodically()

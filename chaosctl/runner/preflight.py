@@ -1,20 +1,21 @@
-"""Tries a service before the run, so that an error in the file never becomes a verdict about the service.
+"""Tries services before the run, so that an error in the file never becomes a verdict about them.
 
-The file says how to turn each operation into a request, and where the answer has its value. If it names the wrong
-field, every read seems empty, and the checks would report lost data. So before any fault, each operation must succeed
-once, and a value that was written must be read back. For a key-value store, the preflight sends:
+The file says how to turn each operation into a request, and where to find its result. If it names the wrong field or
+table, every result seems to be missing, and the checks would report lost data. So before any fault, each operation must
+succeed once, and its result must be found. `Preflight` has these steps, and its subclasses know where results are:
 
-    write k = 2, read k            the read must find 2
-    cas k from 2 to 3, read k      if k has changed, the answer must count as a success
-    cas k from 1 to 4, read k      if k has not changed, the answer must count as a failure
-    read another key               the file must understand how the service says "no such key"
+    step              WorkloadPreflight: in answers             ApplicationPreflight: in effects
+    check_old_data    a counter or a queue must be empty        the IDs that exist already are ignored
+    send_operations   those of the workload, with reads back    those that the file declares
+    check_effects     -                                         the file's queries must list the new IDs
 
 These operations are part of the history, at time 0, because later reads may see what they wrote.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import count
 from random import Random
-from typing import Any, TypeGuard, cast
+from typing import Any, cast
 
 import msgspec
 import trio
@@ -23,7 +24,8 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.experiment.model import SystemTable
 from chaosctl.node.messages import ErrorCode, error_name
-from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.key_value import KeyValueOptions
 from chaosctl.runner.workloads.maelstrom import GSet
@@ -31,15 +33,13 @@ from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.services.adapter.http.exchange import Expectation, Shape
 from chaosctl.support.errors import RunError
 from chaosctl.support.text import as_sentence
+from chaosctl.support.units import NS_PER_S
 
 MAX_SUCCESSES = 30
 """Stop after this many operations, even if the workload has not produced every kind."""
 
 MAX_DRAWS = 200
 """Operations that are drawn from the workload in search of unused values."""
-
-RETRY_S = 1.0
-"""Pause after an operation that failed: a service may first have to elect a leader."""
 
 MAX_READS = 20
 """Attempts to read a written value: replicas may need a moment."""
@@ -54,129 +54,210 @@ WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
 class Preflight:
     """Sends operations one at a time, and raises RunError if the file does not fit a service or it does not serve."""
 
-    def __init__(self, system: SystemTable, workload: Workload, clients: Clients, clock: RunClock) -> None:
+    retry_s = 1.0
+    """The pause after an operation that failed: a service may first have to elect a leader."""
+
+    def __init__(self, system: SystemTable, workload: Workload, clients: Clients) -> None:
+        self.system = system
+        self.workload = workload
+        self.clients = clients
+
+    async def run(self) -> None:
+        await self.check_old_data()
+        await self.send_operations()
+        await self.check_effects()
+
+    async def check_old_data(self) -> None:
+        """Make sure that data from before the run is not taken for a result."""
+
+    async def send_operations(self) -> None:
+        """Have each kind of operation served once, with `send_until_served`."""
+
+    async def check_effects(self) -> None:
+        """Find the results that answers do not show."""
+
+    async def send_until_served(self, attempts: Iterable[Invocation], deadline: float) -> Operation | None:
+        """Send attempts until one is served, and return its outcome. None means that they ran out.
+
+        Raises RunError after the `deadline` on trio's clock, or at once if the file does not fit the service.
+        """
+        for invocation in attempts:
+            row = await self.send(invocation)
+            if self.is_served(row):
+                return row
+            if _is_unsupported(row) or trio.current_time() > deadline:
+                raise RunError(self.explain(row))
+            await trio.sleep(self.retry_s)
+        return None
+
+    async def send(self, invocation: Invocation) -> Operation:
+        """Send an operation once. Its field "preflight" has the adapter explain what is wrong with the answer."""
+        return await self.clients.complete(replace(invocation, extra={"preflight": {}}))
+
+    def is_served(self, row: Operation) -> bool:
+        return row.type == "ok"
+
+    def explain(self, row: Operation) -> str:
+        """Return the error message for an operation that keeps failing like this."""
+        raise NotImplementedError
+
+
+class ApplicationPreflight(Preflight):
+    """For requests of the user's own. `application` reads their effects, and `traffic` has seen their messages."""
+
+    retry_s = 0.2
+
+    def __init__(self, application: Application, traffic: Traffic, clients: Clients) -> None:
+        super().__init__(application.experiment.system, application.workload, clients)
+        self._application = application
+        self._traffic = traffic
+
+    async def check_old_data(self) -> None:
+        await self._application.queries.ignore_existing_ids()
+
+    async def send_operations(self) -> None:
+        for name in self.system.operations():
+            attempts = (self.workload.scripted(name, None) for _ in count())  # Each has a new ID.
+            await self.send_until_served(attempts, trio.current_time() + self._application.timeout_ns / NS_PER_S)
+
+    async def check_effects(self) -> None:
+        queries = self._application.queries
+        try:
+            await self._application.wait_for_first_effects()
+        except RunError:
+            queries.check_redis_databases(self._traffic.redis_databases)  # It has the better explanation.
+            raise
+        queries.check_redis_databases(self._traffic.redis_databases)
+
+    def explain(self, row: Operation) -> str:
+        service = next(name for name, table in self.system.services.items() if row.f in table.operations)
+        why = _error_text(row, timeout_text="no answer within workload.timeout")
+        return f"{'.'.join(self.system.path_of(service))}.operations.{row.f}: {why}"
+
+
+class WorkloadPreflight(Preflight):
+    """For a workload whose answers chaosctl understands. For a key-value store, it sends the following.
+
+    write k = 2, read k            the read must find 2
+    cas k from 2 to 3, read k      if k has changed, the answer must count as a success
+    cas k from 1 to 4, read k      if k has not changed, the answer must count as a failure
+    read another key               the file must understand how the service says "no such key"
+    """
+
+    def __init__(self, system: SystemTable, workload: Workload, clients: Clients, random: Random) -> None:
+        super().__init__(system, workload, clients)
         name = system.client_facing_services()[0]  # All of them have the operations of the same workload.
         self._service = system.services[name]
         self._table_path = ".".join(system.path_of(name))
-        self._workload = workload
-        self._clients = clients
-        self._clock = clock
         self._http_requests = self._service.operations  # Empty if `service.kind` names a driver.
-        self._written_values: list[Any] = []
-        self._deadline = 0.0
-        self._last_outcome: Operation | None = None
-        clients.on_outcome.append(self._saw_outcome)
-
-    async def run(self, random: Random) -> None:
-        """Try all operations of the workload, and compare their results."""
+        self._random = random
         self._deadline = trio.current_time() + self._service.start_timeout
-        untried = set(self._http_requests or self._workload.operations)
-        if self._service.endpoints:  # chaosctl did not start this service, so it may have old data.
-            await self._expect_empty()
-        if "write" in untried:
-            untried -= await self._try_register(random)
-        await self._try_remaining(untried, random)
+        self._written_values: list[Any] = []
+        self._last_node: str | None = None
 
-    # What is tried.
-
-    async def _expect_empty(self) -> None:
-        """Raise RunError if the counter or queue of a running service has data from earlier."""
+    async def check_old_data(self) -> None:
+        """Raise RunError if the counter or queue of a service that chaosctl did not start has data from earlier."""
         for change, query in (("add", "read"), ("enqueue", "dequeue")):
-            if change not in self._http_requests:
-                continue
-            row = await self._send(self._workload.scripted(query, None))
-            if _is_ok(row) and row.value:
-                problem = f"{query} returned {row.value} before the first {change}"
-                raise RunError(f"{problem}. Reset the service before each run.")
+            if self._service.endpoints and change in self._http_requests:
+                row = await self.send(self.workload.scripted(query, None))
+                if row.type == "ok" and row.value:
+                    problem = f"{query} returned {row.value} before the first {change}"
+                    raise RunError(f"{problem}. Reset the service before each run.")
 
-    async def _try_remaining(self, untried: set[str], random: Random) -> None:
-        """Send the workload's own operations until each kind in `untried` was served, and remove it from there."""
-        successes = 0
-        while untried and successes < MAX_SUCCESSES:
-            invocation = self._workload.next(0, random)
-            if invocation is None:
+    async def send_operations(self) -> None:
+        untried = set(self._http_requests or self.workload.operations)
+        if "write" in untried:
+            untried -= await self._try_register()
+
+        operations = iter(lambda: self.workload.next(0, self._random), None)
+        for _ in range(MAX_SUCCESSES):
+            row = await self.send_until_served(operations, self._deadline) if untried else None
+            if row is None:
                 return
-            if not await self._try_operation(invocation):
-                continue
-            is_first_enqueue = invocation.f == "enqueue" and "enqueue" in untried
-            if is_first_enqueue and self._http_requests:
+            if row.f == "enqueue" and "enqueue" in untried and self._http_requests:
                 await self._read_back("enqueue", self._follow_up("dequeue", None))
-            untried.discard(invocation.f)
-            successes += 1
+            untried.discard(row.f)
 
-    async def _try_register(self, random: Random) -> set[str]:
+    async def send(self, invocation: Invocation, must_find_value_of: str = "") -> Operation:
+        """Send an operation with what its answer should contain. Only the adapter sees the HTTP body, so it compares.
+
+        With `must_find_value_of`, such as "write", an answer without the value of that earlier operation is an error.
+        """
+        if field := WRITTEN_FIELDS.get(invocation.f):
+            self._written_values.append(self.workload.request(invocation)[field])
+        if self._http_requests:
+            shape = self._expected_shape(invocation.f)
+            expected = Expectation(shape, self._written_values, must_find_value_of) if shape else {}
+            invocation = replace(invocation, extra={"preflight": msgspec.to_builtins(expected)})
+        row = await self.clients.complete(invocation)
+        self._last_node = row.node
+        if _is_unsupported(row):
+            raise RunError(self.explain(row))
+        return row
+
+    def is_served(self, row: Operation) -> bool:
+        """Also accept a refusal, such as a conflict, which shows that the operation works.
+
+        But a release comes from the client that has just acquired the lock, so a correct service does not refuse it.
+        """
+        is_refused = bool(row.error and row.error[0] in ORDINARY_REFUSALS)
+        return row.type == "ok" or (is_refused and row.f != "release")
+
+    def explain(self, row: Operation) -> str:
+        why = _error_text(row, timeout_text="no complete answer within workload.timeout")
+        if not _is_unsupported(row):
+            return f"no {row.f} succeeded in {self._service.start_timeout:g} s: {why}"
+        # For an HTTP service, the text already names the key to correct in the file. For a driver, we add the key.
+        return f"{self._table_path}.kind: {as_sentence(why)}" if self._service.kind else why
+
+    # Reading back what was written.
+
+    async def _try_register(self) -> set[str]:
         """Write a key and read it back, then try `cas` on it. Return the operations that need no other try."""
-        writes = self._draw_writes(random)
+        # The writes come from the workload, because values of our own could collide with those of the run.
+        draws = (self.workload.next(0, self._random) for _ in range(MAX_DRAWS))
+        writes = (invocation for invocation in draws if invocation and invocation.f == "write")
         # The first write has the value 1. If we sent it, a read could seem to work although the file names a field
         # with a version or a count. So we skip it, and later use 1 as a value that the key never had.
         unsent_write = next(writes, None)
-        write = await self._write_once(writes)
-        if unsent_write is None or write is None:
+        write = await self.send_until_served(writes, self._deadline)
+        if unsent_write is None or write is None or write.type != "ok":
             return set()
 
         key, value = write.value
         was_read = await self._read_back("write", self._follow_up("read", key))
-
-        options = cast("KeyValueOptions", self._workload.options)  # Only this workload has writes.
+        options = cast("KeyValueOptions", self.workload.options)  # Only this workload has writes.
         if "cas" in self._http_requests and options.cas:
-            await self._try_both_cas_outcomes(key, value, _value_of(unsent_write), map(_value_of, writes))
+            await self._try_cas(key, value, _value_of(unsent_write), map(_value_of, writes))
         other_key = (key + 1) % options.keys
-        await self._send(self._follow_up("read", other_key))  # Shows how the service says "no such key".
+        await self.send(self._follow_up("read", other_key))  # Shows how the service says "no such key".
         return {"write", "read"} if was_read else {"write"}
 
-    def _draw_writes(self, random: Random) -> Iterator[Invocation]:
-        """Yield the workload's next writes. Values of our own could collide with those of the run."""
-        for _ in range(MAX_DRAWS):
-            invocation = self._workload.next(0, random)
-            if invocation is not None and invocation.f == "write":
-                yield invocation
-
-    async def _write_once(self, writes: Iterator[Invocation]) -> Invocation | None:
-        """Send writes until the service serves one. Return it, unless the service refused it."""
-        for write in writes:
-            if await self._try_operation(write):
-                return write if _is_ok(self._last_outcome) else None
-        return None
-
-    async def _try_both_cas_outcomes(self, key: int, current: int, wrong: int, new_values: Iterator[int]) -> None:
-        """Try a `cas` from the key's current value, then one from a value that it never had."""
-        new = next(new_values, None)
-        if new is None:
+    async def _try_cas(self, key: int, current: int, wrong: int, new_values: Iterator[int]) -> None:
+        """Try a `cas` from the current value, then from a wrong one. Raises RunError if the file misreads an answer."""
+        cas_key = f"{self._table_path}.operations.cas"
+        if (new := next(new_values, None)) is None:
             return
-        await self._try_matching_cas(key, current, new)
+        row = await self.send(self._follow_up("cas", [key, [current, new]]))
         if not await self._wait_for_value(key, new):
             return  # A cas that never works is a finding for the checks, and no error in the file.
+        if row.type == "fail" and row.error and self._http_requests["cas"].success is not None:
+            raise RunError(f"{cas_key}: {row.error[-1]}, but the value has changed. Correct `success`.")
 
-        new = next(new_values, None)
-        if new is not None:
-            await self._try_mismatching_cas(key, wrong, new)
-
-    async def _try_matching_cas(self, key: int, old: int, new: int) -> None:
-        """Raise RunError if the `cas` changes the value, but the file's `success` reads its answer as a failure."""
-        row = await self._send(self._follow_up("cas", [key, [old, new]]))
-        if row is None or row.type != "fail" or not row.error:
+        if (new := next(new_values, None)) is None:
             return
-        if self._http_requests["cas"].success is not None and await self._wait_for_value(key, new):
+        row = await self.send(self._follow_up("cas", [key, [wrong, new]]))
+        if row.type == "ok" and not await self._wait_for_value(key, new):
             raise RunError(
-                f"{self._table_path}.operations.cas: {row.error[-1]}, but the value has changed. Correct `success`."
-            )
-
-    async def _try_mismatching_cas(self, key: int, old: int, new: int) -> None:
-        """Raise RunError if the `cas` changes nothing, but its answer is read as a success."""
-        row = await self._send(self._follow_up("cas", [key, [old, new]]))
-        if _is_ok(row) and not await self._wait_for_value(key, new):
-            raise RunError(
-                f"{self._table_path}.operations.cas: a cas from a wrong value changed nothing, but got a status 2xx. "
+                f"{cas_key}: a cas from a wrong value changed nothing, but got a status 2xx. "
                 "Say which body means success, such as success = true or success = { succeeded = true }."
             )
-
-    # How one operation is sent.
 
     async def _wait_for_value(self, key: int, value: int) -> bool:
         """Return whether a key shows this value within MAX_READS reads."""
         for _ in range(MAX_READS):
-            row = await self._send(self._follow_up("read", key))
-            if _is_ok(row) and _value_of(row) == value:
+            row = await self.send(self._follow_up("read", key))
+            if row.type == "ok" and _value_of(row) == value:
                 return True
             await trio.sleep(READ_RETRY_S)
         return False
@@ -188,8 +269,8 @@ class Preflight:
         """
         for attempt in range(1, MAX_READS + 1):
             is_last_attempt = attempt == MAX_READS  # Until then, the value may still be on its way to this replica.
-            row = await self._send(read, must_find_value_of=change if is_last_attempt else "")
-            if not _is_ok(row):
+            row = await self.send(read, must_find_value_of=change if is_last_attempt else "")
+            if row.type != "ok":
                 return False
             value = _value_of(row) if read.f == "read" else row.value
             if value is not None:
@@ -197,63 +278,16 @@ class Preflight:
             await trio.sleep(READ_RETRY_S)
         raise RunError(f"a {read.f} found no value, but clients have written {self._written_values[-1]}")
 
-    async def _try_operation(self, invocation: Invocation) -> bool:
-        """Return whether the service served an operation, after a pause if not. Raises RunError past the deadline."""
-        row = await self._send(invocation)
-        # A refusal, such as a conflict, shows that the operation works. But a release comes from the client that has
-        # just acquired the lock, so a correct service has no reason to refuse it.
-        may_refuse = invocation.f != "release"
-        error = row.error if row is not None and row.error else ["net-timeout"]
-        if _is_ok(row) or (may_refuse and error[0] in ORDINARY_REFUSALS):
-            return True
-        if trio.current_time() > self._deadline:
-            why = "no complete answer within workload.timeout" if error[-1] == "net-timeout" else error[-1]
-            raise RunError(f"no {invocation.f} succeeded in {self._service.start_timeout:g} s: {why}")
-        await trio.sleep(RETRY_S)
-        return False
-
-    async def _send(self, invocation: Invocation, must_find_value_of: str = "") -> Operation | None:
-        """Send one operation, and return its outcome. Raises RunError if the file does not fit the service.
-
-        With `must_find_value_of`, such as "write", an answer without the value of that earlier operation is an error.
-        """
-        if field := WRITTEN_FIELDS.get(invocation.f):
-            self._written_values.append(self._workload.request(invocation)[field])
-        if self._http_requests:
-            invocation = self._with_expectation(invocation, must_find_value_of)
-        self._last_outcome = None
-        self._clients.send_scripted(invocation)
-        await self._clock.wait_while(lambda: not self._clients.is_idle)
-        row = self._last_outcome
-        if row is not None and row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED):
-            # For an HTTP service, the text already names the key to correct in the file. For a driver, we add the key.
-            error = row.error[1]
-            raise RunError(f"{self._table_path}.kind: {as_sentence(error)}" if self._service.kind else error)
-        return row
-
-    def _saw_outcome(self, _invocation: Invocation, _node: str, _sent_ns: int, row: Operation) -> None:
-        self._last_outcome = row
-
-    def _with_expectation(self, invocation: Invocation, after: str) -> Invocation:
-        """Attach what the answer should contain.
-
-        The adapter does the comparison. Only it sees the HTTP body, so only it can explain a mismatch.
-        """
-        shape = self._expected_shape(invocation.f)
-        expected = msgspec.to_builtins(Expectation(shape, self._written_values, after)) if shape else {}
-        return replace(invocation, extra={"preflight": expected})
-
     def _follow_up(self, operation: str, value: Any) -> Invocation:
         """Return an operation for the node that answered last: others may be followers that refuse it."""
-        node = self._last_outcome.node if self._last_outcome else None
-        return replace(self._workload.scripted(operation, value), node=node)
+        return replace(self.workload.scripted(operation, value), node=self._last_node)
 
     def _expected_shape(self, operation: str) -> Shape | None:
         """Return what kind of value an operation returns; None if it need not return any."""
         match operation:
             case "txn":
                 return "a list"
-            case "read" if isinstance(self._workload, GSet):
+            case "read" if isinstance(self.workload, GSet):
                 return "a list"
             case "read" | "dequeue":
                 return "a number"
@@ -264,8 +298,13 @@ class Preflight:
         return None
 
 
-def _is_ok(row: Operation | None) -> TypeGuard[Operation]:
-    return row is not None and row.type == "ok"
+def _is_unsupported(row: Operation) -> bool:
+    """Return whether the adapter has found that the file does not fit the service."""
+    return bool(row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED))
+
+
+def _error_text(row: Operation, timeout_text: str) -> str:
+    return timeout_text if not row.error or row.error[-1] == "net-timeout" else str(row.error[-1])
 
 
 def _value_of(operation: Invocation | Operation) -> Any:

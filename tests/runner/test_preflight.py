@@ -1,13 +1,13 @@
 """The preflight tells the adapter what a correct service returns. Whole runs are in tests/services/test_runs.py."""
 
 from random import Random
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 import trio
 
 from chaosctl.analysis.history.records import Operation
-from chaosctl.runner.preflight import Preflight
+from chaosctl.runner.preflight import WorkloadPreflight
 from tests.conftest import plan_of
 
 EXPERIMENT = """
@@ -28,11 +28,13 @@ def test_a_read_must_return_what_its_workload_reads(workload, argument, shape):
     plan = plan_of(EXPERIMENT.format(workload=workload, argument=argument))
     expectations = {}
 
-    def answer(invocation):
+    async def answer(invocation):
         expectations[invocation.f] = invocation.extra["preflight"]
-        clients.on_outcome[0](invocation, "n1", 0, Operation(index=0, time=0, process=0, type="ok", f=invocation.f))
+        return Operation(index=0, time=0, process=0, type="ok", f=invocation.f)
 
-    clients = Mock(on_outcome=[], send_scripted=answer)
-    trio.run(Preflight(plan.experiment.system, plan.workload, clients, clock=AsyncMock()).run, Random(1))
+    async def run_preflight():
+        await WorkloadPreflight(plan.experiment.system, plan.workload, Mock(complete=answer), Random(1)).run()
+
+    trio.run(run_preflight)
 
     assert expectations["read"]["shape"] == shape

@@ -67,9 +67,16 @@ class Copies:
     _usual_refusals: set[int] = field(default_factory=set)
     _max_length_s: float = float("inf")
 
-    def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
+    def join_load(self) -> None:
+        """Have the clients hand over each `SCENARIO`. From now on, `health` hears of whole copies."""
+        self.clients.on_outcome.remove(self.health.saw_outcome)
+        self.clients.on_outcome.append(self._saw_outcome)
+        self.clients.delegate = self
+
+    def _saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
         """Tell `health` about the operations of the file. A request of a scenario cannot be probed by itself."""
-        if "file" not in (invocation.extra or ()):
+        is_from_scenario = "file" in (invocation.extra or ())  # See `Relay.send`.
+        if not is_from_scenario:
             self.health.saw_outcome(invocation, node, sent_ns, row)
 
     async def warm_up(self, nodes: tuple[str, ...]) -> None:

@@ -1,10 +1,13 @@
-"""Sends one request to an application and awaits its answer, for trials and for the copies of a scenario under load."""
+"""Sends one request to an application and awaits its answer, for trials and for the copies of a scenario under load.
+
+The HTTP request of a scenario may be long, and may hold secrets that must stay out of the message log. So the client's
+message only names a file with the request, and another one to which the adapter writes the response.
+"""
 
 from itertools import count
 from typing import NamedTuple
 
 import msgspec
-import trio
 
 from chaosctl.analysis.history.records import Operation
 from chaosctl.runner.application.scenario import Request
@@ -42,9 +45,6 @@ class Relay:
         self._clients = clients
         self._members = members
         self._file_numbers = count()
-        # By `id(invocation)`. Two attempts of one request may compare equal, so the invocation cannot be the key.
-        self._waiting: dict[int, trio.MemorySendChannel[Operation]] = {}
-        clients.on_outcome.append(self._saw_outcome)
 
     async def send(
         self, request: Request, node: str, *, is_probe: bool = False, refusals: list[int] | None = None
@@ -54,7 +54,7 @@ class Relay:
         `refusals` are the statuses with which a healthy application says "no" to a scenario. Default: nearly all 4xx.
         """
         if request.http is None:
-            row = await self.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
+            row = await self._clients.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
             return Answer("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
 
         name = f"{REQUEST_FILE_PREFIX}{next(self._file_numbers)}"
@@ -64,7 +64,7 @@ class Relay:
         try:
             extra = {"file": str(file), "response_file": str(response_file), "refusals": refusals}
             invocation = self._workload.of_scenario(request.name, request.key, node, extra)
-            row = await self.complete(msgspec.structs.replace(invocation, probe=is_probe))
+            row = await self._clients.complete(msgspec.structs.replace(invocation, probe=is_probe))
             # The adapter may have got a response that a fault has then kept from the client.
             has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))
             if not has_response:
@@ -74,16 +74,3 @@ class Relay:
         finally:
             file.unlink()
             response_file.unlink(missing_ok=True)
-
-    async def complete(self, invocation: Invocation) -> Operation:
-        """Send an operation once, and return its outcome."""
-        self._waiting[id(invocation)], outcome = trio.open_memory_channel[Operation](1)
-        try:
-            self._clients.send_scripted(invocation)
-            return await outcome.receive()
-        finally:
-            del self._waiting[id(invocation)]
-
-    def _saw_outcome(self, invocation: Invocation, _node: str, _sent_ns: int, row: Operation) -> None:
-        if waiting := self._waiting.get(id(invocation)):
-            waiting.send_nowait(row)

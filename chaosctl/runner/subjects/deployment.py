@@ -105,6 +105,9 @@ class Deployment:
     async def preflight(self) -> None:
         """Try what the file says about the subject. Raises RunError, so that a wrong file never gets a verdict."""
 
+    async def prepare_load(self) -> None:
+        """Learn from the running subject what the workload needs, such as its rate."""
+
     # The faults.
 
     def make_driver(self, schedule: Schedule, search: "Search | None") -> Driver:

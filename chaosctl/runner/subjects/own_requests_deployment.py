@@ -1,15 +1,17 @@
-"""A run on services whose requests chaosctl does not understand, and judges by what they cause."""
+"""A run on services whose requests chaosctl does not understand, and judges by what they cause.
+
+The requests are operations that the file declares, or come from the user's scenario. `OwnRequestsDeployment` sends them
+as a load. `TrialDeployment` sends one at a time, each into a fault of its own.
+"""
 
 from functools import partial
 from itertools import cycle
 from typing import TYPE_CHECKING
 
 import trio
-from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import RateChosen
 from chaosctl.faults.schedule import Schedule
-from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.changes import ChangeWatcher
 from chaosctl.runner.application.copies import Copies
@@ -17,6 +19,7 @@ from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.runner.application.relay import Relay
 from chaosctl.runner.drivers import Driver
+from chaosctl.runner.preflight import ApplicationPreflight, Preflight
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
 from chaosctl.runner.trials.client import TrialClient
@@ -24,18 +27,13 @@ from chaosctl.runner.trials.driver import Search, Trials
 from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.services.linux.packets import PacketNetwork
 from chaosctl.services.linux.tcp_proxy import TcpProxy
-from chaosctl.support.errors import RunError
-from chaosctl.support.units import NS_PER_MS
 
 if TYPE_CHECKING:
     from chaosctl.runner.runtimes.processes import Processes
 
-RETRY_NS = 200 * NS_PER_MS
-"""The pause after a declared operation has failed in the preflight."""
-
 
 class OwnRequestsDeployment(ServiceDeployment):
-    """For a scenario or declared operations. The preflight, each recovery and the end wait for any declared effects."""
+    """The preflight, each recovery and the end of the run wait for any declared effects."""
 
     every_node_serves = True
     _nursery: trio.Nursery
@@ -43,11 +41,12 @@ class OwnRequestsDeployment(ServiceDeployment):
 
     def __init__(self, parts: Parts, carrier: TcpProxy | PacketNetwork, why_no_power_cut: str) -> None:
         super().__init__(parts, carrier, why_no_power_cut)
-        self._queries = Queries(parts.experiment, parts.placement, parts.members, parts.clock)
-        self._application = Application(
+        assert self.router.labeller, "the messages of an application have labels"
+        self.traffic = self.router.labeller
+        self.application = Application(
             parts.experiment,
             parts.workload,
-            self._queries,
+            Queries(parts.experiment, parts.placement, parts.members, parts.clock),
             parts.journal,
             parts.clock,
             settle_ns=parts.settle_ns,
@@ -55,9 +54,9 @@ class OwnRequestsDeployment(ServiceDeployment):
         )
         assert isinstance(parts.workload, ApplicationWorkload), "`has_own_requests` means this workload"
         self._workload = parts.workload
-        self._relay = Relay(self._workload, parts.clients, parts.members)
-        parts.clients.on_outcome.append(self._application.saw_outcome)
-        self.recovery.after_each_fault.append(self._application.wait_for_new_effects)
+        self.relay = Relay(self._workload, parts.clients, parts.members)
+        parts.clients.on_outcome.append(self.application.saw_outcome)
+        self.recovery.after_each_fault.append(self.application.wait_for_new_effects)
         if "no-durability" not in parts.experiment.expect.promises:  # Otherwise a restart may lose work.
             self.recovery.programs = _programs_in_restart_order(parts)
 
@@ -66,48 +65,23 @@ class OwnRequestsDeployment(ServiceDeployment):
         async with trio.open_nursery() as self._nursery:
             await super().carry_traffic(runtime)
 
-    async def preflight(self) -> None:
-        """Send each declared operation until it succeeds, and wait for its effects. Older data does not count."""
-        await self._queries.ignore_existing_ids()
-        system = self.parts.experiment.system
-        for name, service in system.services.items():
-            for operation in service.operations:
-                if (why := await self._why_it_keeps_failing(operation)) is not None:
-                    raise RunError(f"{'.'.join(system.path_of(name))}.operations.{operation}: {why}")
-        try:
-            await self._application.wait_for_first_effects()
-        except RunError:
-            self._check_redis_databases()  # It has the better explanation.
-            raise
-        self._check_redis_databases()
-        if not self.parts.experiment.has_trials:  # Trials have a warm-up of their own.
-            await self._prepare_load()
+    def make_preflight(self) -> Preflight:
+        return ApplicationPreflight(self.application, self.traffic, self.parts.clients)
 
-    async def _why_it_keeps_failing(self, operation: str) -> str | None:
-        """Repeat an operation until it succeeds. Return its last error if the time is up, or if the file is wrong."""
-        clock = self.parts.clock
-        deadline_ns = clock.now_ns() + self.parts.recovery_timeout_ns
-        while True:
-            row = await self._relay.complete(replace(self._workload.scripted(operation, None), extra={"preflight": {}}))
-            if not row.error:
-                return None
-            if row.error[0] == error_name(ErrorCode.NOT_SUPPORTED) or clock.now_ns() >= deadline_ns:
-                return "no answer within workload.timeout" if row.error[0] == "net-timeout" else str(row.error[-1])
-            await clock.sleep(RETRY_NS)
-
-    async def _prepare_load(self) -> None:
+    async def prepare_load(self) -> None:
         """Add the scenario to the workload, and choose the rate if the file has none."""
-        experiment = self.parts.experiment
-        attempts: list[Attempt] = [partial(self._try_operation, name) for name in experiment.system.operations()]
-        if experiment.workload.scenario:
+        settings = self.parts.experiment.workload
+        operations = self.parts.experiment.system.operations()
+        attempts: list[Attempt] = [partial(self._try_operation, name) for name in operations]
+        if settings.scenario:
             attempts.append(await self._add_scenario())
-        if experiment.workload.rate is None and not experiment.workload.script:
-            rate = await choose_rate(attempts, MAX_COPY_RATE if experiment.workload.scenario else MAX_RATE)
+        if settings.rate is None and not settings.script:
+            rate = await choose_rate(attempts, MAX_COPY_RATE if settings.scenario else MAX_RATE)
             self.parts.clients.rate = rate
             self.parts.journal.event(RateChosen, rate=rate)
 
     async def _try_operation(self, name: str) -> bool:
-        return (await self._relay.complete(self._workload.scripted(name, None))).is_answer
+        return (await self.parts.clients.complete(self._workload.scripted(name, None))).is_answer
 
     async def _add_scenario(self) -> Attempt:
         """Warm up the scenario, and return how to run one more copy. Raises RunError if it is not usable."""
@@ -115,7 +89,7 @@ class OwnRequestsDeployment(ServiceDeployment):
         (nodes,) = (parts.placement[name] for name, table in parts.experiment.system.services.items() if table.entry)
         copies = Copies(
             parts.experiment.workload,
-            self._relay,
+            self.relay,
             parts.clients,
             self.health,
             parts.journal,
@@ -123,47 +97,42 @@ class OwnRequestsDeployment(ServiceDeployment):
             self._nursery,
             hang_ns=parts.recovery_timeout_ns,
         )
-        # `health` cannot probe a single request of a scenario, so it hears only of whole copies.
-        parts.clients.on_outcome.remove(self.health.saw_outcome)
-        parts.clients.on_outcome.append(copies.saw_outcome)
-        parts.clients.delegate = copies
+        copies.join_load()
         await copies.warm_up(nodes)
         self._workload.add_scenario(nodes)
         turns = cycle(nodes)
         return lambda: copies.run(next(turns))
 
-    def _check_redis_databases(self) -> None:
-        if self.router.labeller is not None:
-            self._queries.check_redis_databases(self.router.labeller.redis_databases)
-
-    def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
-        """Return `Trials` for a file with trials. Their client watches the outcome and messages of each request."""
-        parts = self.parts
-        if not parts.experiment.has_trials:
-            return super().make_driver(schedule, search)
-        client = TrialClient(parts.experiment.system, self._relay, parts.members, parts.journal, parts.clock)
-        watcher = ChangeWatcher(parts.experiment, self._queries)
-        assert self.router.labeller, "the messages of an application have labels"
-        self.router.labeller.observers += [client.saw_message, watcher.saw_message]
-        return Trials(self._application, watcher, client, schedule, self.recovery, search)
-
     async def read_finally(self) -> None:
         """Read the effects with the file's queries, in place of the workload's final reads."""
-        if not self._application.contracts:
-            return
-        experiment = self.parts.experiment
-        # Each trial has waited for its work. Without a count of pending work, a wait beyond `settle` tells nothing.
-        has_waited = experiment.has_trials and not experiment.expect.pending
-        timeout_ns = 0 if has_waited else self.parts.recovery_timeout_ns
-        await self.recovery.wait_or_restart(self._application.wait_until_finished, timeout_ns)
-        self._application.record_last_reading()
+        if self.application.contracts:
+            await self.recovery.wait_or_restart(self.application.wait_until_finished, self.last_work_timeout_ns())
+            self.application.record_last_reading()
+
+    def last_work_timeout_ns(self) -> int:
+        """Return how long the end of the run waits for missing effects, beyond the settle time."""
+        return self.parts.recovery_timeout_ns
+
+
+class TrialDeployment(OwnRequestsDeployment):
+    """For a file with trials. There is no load, and each trial ends with its own waits and probes."""
+
+    async def prepare_load(self) -> None:
+        """Do nothing: trials have a warm-up of their own."""
+
+    def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
+        parts = self.parts
+        client = TrialClient(parts.experiment.system, self.relay, parts.members, parts.journal, parts.clock)
+        watcher = ChangeWatcher(parts.experiment, self.application.queries)
+        self.traffic.observers += [client.saw_message, watcher.saw_message]
+        return Trials(self.application, watcher, client, schedule, self.recovery, search)
+
+    def last_work_timeout_ns(self) -> int:
+        """Return 0 unless the file counts pending work. Without that count, a longer wait would tell nothing."""
+        return super().last_work_timeout_ns() if self.parts.experiment.expect.pending else 0
 
     async def wait_for_writes(self) -> None:
-        """Send no more probes after trials: the last one has ended with its own."""
-        if self.parts.experiment.has_trials:
-            self.report_unused_servers()
-        else:
-            await super().wait_for_writes()
+        self.report_unused_servers()
 
 
 def _programs_in_restart_order(parts: Parts) -> list[list[str]]:

@@ -12,7 +12,7 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.drivers import Driver, Steps
-from chaosctl.runner.preflight import Preflight
+from chaosctl.runner.preflight import Preflight, WorkloadPreflight
 from chaosctl.runner.subjects.deployment import Deployment, Parts
 from chaosctl.runner.trials.driver import Search
 from chaosctl.services.linux.packets import PacketNetwork
@@ -76,10 +76,13 @@ class ServiceDeployment(Deployment):
         return super().can_go_on() and not self.parts.members.start_failures
 
     async def preflight(self) -> None:
-        """Try each operation of the workload, and compare its result."""
+        await self.make_preflight().run()
+
+    def make_preflight(self) -> Preflight:
+        """Return the preflight that knows where the results of operations are."""
         parts = self.parts
         random = random_stream(parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
-        await Preflight(parts.experiment.system, parts.workload, parts.clients, parts.clock).run(random)
+        return WorkloadPreflight(parts.experiment.system, parts.workload, parts.clients, random)
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
         """Return `Steps` for a stepwise file."""

@@ -1,11 +1,11 @@
 """Prepares this machine for services, before the first node starts: their disks, their network and their adapters.
 
-The file also chooses the deployment and its driver:
+The file also chooses the deployment:
 
     the file has          deployment              driver
-    neither of these      ServiceDeployment       Timed
-    stepwise              ServiceDeployment       Steps
-    requests of its own   OwnRequestsDeployment   Trials if it has trials, and otherwise as above
+    trials                TrialDeployment         Trials
+    requests of its own   OwnRequestsDeployment   Steps if it is stepwise, and otherwise Timed
+    neither               ServiceDeployment       the same
 """
 
 import os
@@ -18,7 +18,7 @@ from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.experiment.service import transport_of
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.subjects.deployment import Deploy
-from chaosctl.runner.subjects.own_requests_deployment import OwnRequestsDeployment
+from chaosctl.runner.subjects.own_requests_deployment import OwnRequestsDeployment, TrialDeployment
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
 from chaosctl.services.adapter.adapter import adapter_command
 from chaosctl.services.adapter.instructions import port_numbers, write_instructions
@@ -50,13 +50,18 @@ def install_services(
 ) -> Iterator[Deploy]:
     """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
     data_folders = {node: Path(data_directory(node)) for node in experiment.system.node_names()}
-    deployment_class = OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
     with (
         _mount_disks(experiment, list(data_folders.values())) as why_not,
         _make_carrier(experiment, system_class, seed, data_folders) as carrier,
     ):
         write_instructions(experiment, carrier, data_folders)
-        yield partial(deployment_class, carrier=carrier, why_no_power_cut=why_not)
+        yield partial(_deployment_class(experiment), carrier=carrier, why_no_power_cut=why_not)
+
+
+def _deployment_class(experiment: Experiment) -> type[ServiceDeployment]:
+    if experiment.has_trials:
+        return TrialDeployment
+    return OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
 
 
 def _make_carrier(

@@ -24,6 +24,7 @@ from random import Random
 from typing import NamedTuple, Protocol
 
 import msgspec
+import trio
 
 from chaosctl.analysis.history.records import NOT_SENT, Operation
 from chaosctl.experiment.model import WorkloadTable
@@ -121,6 +122,21 @@ class Clients:
         node = self._nodes[self.tally.invoked % len(self._nodes)]
         self.pending_probes += invocation.probe
         self._submit(DueOperation(invocation, self._clock.now_ns()), node)
+
+    async def complete(self, invocation: Invocation) -> Operation:
+        """Send one operation as `send_scripted` does, and return its outcome."""
+        sender, receiver = trio.open_memory_channel[Operation](1)
+
+        def saw_outcome(ended: Invocation, _node: str, _sent_ns: int, row: Operation) -> None:
+            if ended is invocation:  # Two attempts of one request may compare equal.
+                sender.send_nowait(row)
+
+        self.on_outcome.append(saw_outcome)
+        try:
+            self.send_scripted(invocation)
+            return await receiver.receive()
+        finally:
+            self.on_outcome.remove(saw_outcome)
 
     def record_not_sent(self, invocation: Invocation, why: str) -> None:
         """Record that an operation for a certain node is due now, but is not sent."""
