@@ -89,7 +89,7 @@ def _make_parts(plan: Plan, journal: Journal, site: Site | None) -> Parts:
     subject = plan.subject
     runtime = journal.runtime
     backends = Backends(subject.backends(site.folder.path) if site else [], runtime, journal)
-    members = Members(subject.nodes, _launch_config(plan, backends, runtime, site), runtime, journal)
+    members = Members(subject.nodes, _launch_config(plan, backends, runtime, site), subject.leader_events(), journal)
     network = Network(experiment.network, subject.placement, random_stream(plan.seed, "network"))
     maelstrom_services = create_services(LazyRandom(plan.seed, "services"))
     router = subject.router_class(runtime, network, members, journal, maelstrom_services)
@@ -127,14 +127,11 @@ def _launch_config(plan: Plan, backends: Backends, runtime: Runtime, site: Site 
         disk_sync=plan.experiment.disk.sync,
         broker=backends.broker_address(),
     )
-    leader_event, stepped_down_event = subject.leader_events()
     return LaunchConfig(
         program=program,
         settings=settings,
-        directory=site.folder.data_directory if site else lambda _node: "",
+        run_folder=site.folder.path if site else None,
         databases=backends.addresses(),
-        leader_event=leader_event,
-        stepped_down_event=stepped_down_event,
         restarts_after_exit=system.on_exit == "restart",
         greeting=plan.workload.greeting,
         start_timeout_ns=to_ns(system.start_timeout),

@@ -75,7 +75,7 @@ def host_on_processes(
     try:
         with (
             interrupts,
-            plan.subject.install(folder.data_directory, plan.seed) as deploy,
+            plan.subject.install(folder.path, plan.seed) as deploy,
             Supervisor(folder.path, nodes_to_clear) as supervisor,
         ):
             trio.run(root_task, strict_exception_groups=True)

@@ -159,17 +159,13 @@ class Recovery:
     async def restart_programs(self) -> bool:
         """Kill `programs`, and wait until they listen again. This is no fault. Return whether there were any."""
         members = self.members
-
-        def is_any_down() -> bool:
-            return not all(map(members.is_listening, nodes)) and not members.has_lost_node
-
         if self.programs:
             self.journal.event(ProgramsRestarted, nodes=list(chain(*self.programs)))
         for nodes in self.programs:
             for node in nodes:
                 members.kill(node)
                 members.restart(node)
-            await self.clock.wait_while(is_any_down, timeout_ns=members.init_timeout_ns)
+            await self.clock.wait_while(partial(members.is_any_awaited, nodes), timeout_ns=members.init_timeout_ns)
         return bool(self.programs)
 
     # Between two faults, while the workload goes on.

@@ -1,12 +1,23 @@
-"""How the nodes of a run are launched: their program, their settings, and what the runner may expect of them."""
+"""How the nodes of a run are launched.
+
+`Members` and the `Router` do not know the kind of subject. What they must know of its processes is in a `NodeProgram`:
+
+    a node of             command          because of that
+    a pattern             none             it is forked in a moment, and writes only valid lines
+    a Maelstrom program   the user's       it may start slowly and write anything, and stdin keeps early messages
+    a service             the adapter's    the program under test is a child process, and refuses early messages
+
+`LaunchConfig` adds the settings of one run, and makes the `Launch` with which a runtime starts an incarnation.
+"""
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.node.host import Settings
+from chaosctl.node.host import ArmedPoint, Settings
+from chaosctl.runner.runtimes.runtime import Launch
 
 
 class NodeProgram(msgspec.Struct, frozen=True):
@@ -15,21 +26,31 @@ class NodeProgram(msgspec.Struct, frozen=True):
     command: tuple[str, ...] | None
     """None if chaosctl forks the node itself, to run `pattern`."""
     pattern: str = ""
-    starts_slowly: bool = True
-    """Whether a start can take so long that the run must wait for it."""
     queues_early_messages: bool = True
     """Whether it gets the messages that arrive while it starts. Stdin keeps them, and a closed port does not."""
     start_goal: str = "answering init"
     """Completes the error "ended before ..."."""
-    may_write_anything: bool = True
-    """Whether its lines may be nested too deeply, or name another sender by mistake."""
     explains_its_exit: bool = False
     """Whether its last line on stderr has one of chaosctl's prefixes. Any other program could print one by chance."""
-    has_detached_children: bool = False
-    pauses_only_children: bool = False
-    """For these two, see `Launch`."""
+    tests_its_children: bool = False
+    """Whether faults are meant for its child processes. A pause then stops only those, whatever their session."""
     cut_power: Callable[[Path], None] = lambda _data_directory: None
     """Discards the unsynced writes of a killed node, unless every crash does that anyway."""
+
+    @property
+    def is_external(self) -> bool:
+        """Whether it is a command, for whose start the run must wait, and whose lines cannot be trusted."""
+        return self.command is not None
+
+
+class DiskLoss(NamedTuple):
+    """What a node's disk loses before a restart, beyond the writes that it had not synced."""
+
+    last_syncs: int = 0
+    is_wiped: bool = False
+
+
+NO_LOSS = DiskLoss()
 
 
 class LaunchConfig(msgspec.Struct, frozen=True):
@@ -38,16 +59,38 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     program: NodeProgram
     settings: Settings
     """The part of the settings that is the same for all nodes and all their restarts."""
-    directory: Callable[[str], str]
-    """Maps a node to its data directory."""
+    run_folder: Path | None
+    """Holds the data of the nodes. None in a simulation, whose disks are in memory."""
     databases: Mapping[str, str]
     """Maps a node to the address of its database server."""
-    leader_event: str | None
-    """The event by which a node announces that it leads. None, like `stepped_down_event`, if leaders are unknown."""
-    stepped_down_event: str | None
     restarts_after_exit: bool
     """Whether the runner restarts a node that exits on its own."""
     greeting: Callable[[str], dict[str, Any] | None]
     """Maps a node to a second request, such as `topology`, that it must answer before it is up."""
     start_timeout_ns: int
     """Extra time for a service to become ready."""
+
+    def make_launch(self, node: str, incarnation: int, armed: list[ArmedPoint], loss: DiskLoss) -> Launch:
+        """Return the runtime's instructions for one incarnation, in which faults wait at the `armed` points."""
+        settings = msgspec.structs.replace(
+            self.settings,
+            directory=str(data_directory(self.run_folder, node)) if self.run_folder else "",
+            database=self.databases.get(node, ""),
+            incarnation=incarnation,
+            armed=armed,
+            lose_tail=loss.last_syncs,
+        )
+        return Launch(
+            node,
+            incarnation,
+            self.program.command,
+            settings,
+            loss.is_wiped,
+            has_detached_children=self.program.tests_its_children,
+            pauses_only_children=self.program.tests_its_children,
+        )
+
+
+def data_directory(run_folder: Path, node: str) -> Path:
+    """Return where a node keeps its data. The path is absolute, because each node has its own working directory."""
+    return run_folder.absolute() / "nodes" / node / "data"

@@ -12,7 +12,7 @@ as a problem of the node instead.
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
@@ -26,9 +26,9 @@ from chaosctl.analysis.history.records import EventRow
 from chaosctl.node.event import TERMINATED
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
-from chaosctl.runner.cluster.launch import LaunchConfig
+from chaosctl.runner.cluster.launch import NO_LOSS, DiskLoss, LaunchConfig, data_directory
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, Runtime
+from chaosctl.runner.runtimes.runtime import KILLED_STATUS
 from chaosctl.runner.runtimes.stderr_log import NodeStderr
 from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
@@ -63,13 +63,6 @@ class ErrorExit(NamedTuple):
     why: str
 
 
-class PendingRestart(msgspec.Struct, frozen=True):
-    """The arguments of a `Members.start` that has to wait."""
-
-    lost_syncs: int = 0
-    wipe: bool = False
-
-
 class Member(msgspec.Struct):
     """The runner's view of one node."""
 
@@ -91,7 +84,8 @@ class Member(msgspec.Struct):
     leads: tuple[int, int] | None = None
     """The term in which it claims to lead, and since when. Only faults use this; checks read the recording."""
     is_init_overdue: bool = False
-    pending_restart: PendingRestart | None = None
+    pending_restart: DiskLoss | None = None
+    """Set while a restart has to wait, to what the disk then loses."""
     started_ns: int = 0
     error_exits: deque[ErrorExit] = msgspec.field(default_factory=partial(deque, maxlen=MAX_REMEMBERED_EXITS))
     armed: list[ArmedPoint] = msgspec.field(default_factory=list)
@@ -122,11 +116,22 @@ class Member(msgspec.Struct):
         self.is_init_overdue = False
         self.disk_fault = None
 
+    def mark_down(self) -> None:
+        self.state = "down"
+        self.is_paused = False
+        self.leads = None
+
 
 class Members:
-    """Controls the nodes, and tracks which are live and which lead."""
+    """Controls the nodes, and tracks which are live and which lead. For `leader_events`, see `Subject`."""
 
-    def __init__(self, names: tuple[str, ...], config: LaunchConfig, runtime: Runtime, journal: Journal) -> None:
+    def __init__(
+        self,
+        names: tuple[str, ...],
+        config: LaunchConfig,
+        leader_events: tuple[str | None, str | None],
+        journal: Journal,
+    ) -> None:
         self.names = names
         self.by_name = {name: Member(name) for name in names}
         self.on_start: Callable[[str], None] = lambda _name: None
@@ -140,7 +145,8 @@ class Members:
         self.program = config.program
         self._readiness_changed = trio.Event()
         self._config = config
-        self._runtime = runtime
+        self._leader_event, self._stepped_down_event = leader_events
+        self._runtime = journal.runtime
         self._journal = journal
 
     # State.
@@ -153,7 +159,8 @@ class Members:
         return self.by_name[name].is_live
 
     def data_directory(self, name: str) -> Path:
-        return Path(self._config.directory(name))
+        assert self._config.run_folder, "only a run on processes has files"
+        return data_directory(self._config.run_folder, name)
 
     def is_listening(self, name: str) -> bool:
         """Return whether messages reach a node, now or once it has started."""
@@ -165,12 +172,16 @@ class Members:
         claims = {name: member.leads for name, member in self.by_name.items() if member.is_live and member.leads}
         return sorted(claims, key=claims.__getitem__, reverse=True)
 
+    def is_any_awaited(self, names: Iterable[str]) -> bool:
+        """Return whether one of these nodes does not listen yet. Nothing is awaited once a node is gone for good."""
+        return not all(map(self.is_listening, names)) and not self.has_lost_node
+
     def is_any_up(self) -> bool:
         return any(member.state == "up" for member in self.by_name.values())
 
     def is_any_starting(self) -> bool:
         """Return whether a node that starts slowly can still answer init in time."""
-        return self.program.starts_slowly and any(
+        return self.program.is_external and any(
             member.can_become_ready
             for member in self.by_name.values()
             if member.state == "starting" or member.is_about_to_restart
@@ -189,15 +200,16 @@ class Members:
 
     def saw_event(self, event: EventRow) -> None:
         """Track changes of leadership, and let a node exit that has finished its work after `terminate`."""
-        if event.event == self._config.leader_event:
-            if event.incarnation == self.by_name[event.node].incarnation:
+        member = self.by_name[event.node]
+        if event.event == self._leader_event:
+            if event.incarnation == member.incarnation:
                 term = event.fields.get("term", event.fields.get("epoch", 0))  # Some protocols have neither.
-                self.by_name[event.node].leads = int(term), event.time
-        elif event.event == self._config.stepped_down_event:
-            self.by_name[event.node].leads = None
-        elif event.event == TERMINATED and self.by_name[event.node].is_exiting:
+                member.leads = int(term), event.time
+        elif event.event == self._stepped_down_event:
+            member.leads = None
+        elif event.event == TERMINATED and member.is_exiting:
             self.send_control(event.node, Exit())
-            self._mark_down(self.by_name[event.node])
+            member.mark_down()
 
     # Starting, and the init handshake.
 
@@ -209,12 +221,16 @@ class Members:
             await self._readiness_changed.wait()
             self._readiness_changed = trio.Event()
 
-    def start(self, name: str, *, lost_syncs: int = 0, wipe: bool = False) -> None:
-        """Start a node that is down. Its disk first loses the last `lost_syncs` syncs, or everything with `wipe`."""
+    def start(self, name: str, loss: DiskLoss = NO_LOSS) -> None:
+        """Start a node that is down."""
         member = self.by_name[name]
         member.begin_incarnation(self._runtime.now_ns())
-        self._journal.event(Started, node=name, incarnation=member.incarnation, wiped=wipe, lost_syncs=lost_syncs)
-        self._runtime.start(self._make_launch(member, lost_syncs=lost_syncs, wipe=wipe))
+        incarnation = member.incarnation
+        self._journal.event(
+            Started, node=name, incarnation=incarnation, wiped=loss.is_wiped, lost_syncs=loss.last_syncs
+        )
+        armed = [replace(point, seen=member.points_seen.get(point.name, 0)) for point in member.armed]
+        self._runtime.start(self._config.make_launch(name, incarnation, armed, loss))
         self._send_handshake(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, INIT_MSG_ID)
         self.on_start(name)
         self._check_init_timeout(member, member.incarnation)
@@ -246,27 +262,6 @@ class Members:
                 self._report_missing_init_ok(
                     member, f"in the {waited_ns / NS_PER_S:.1f} s from its start to the end of the run"
                 )
-
-    def _make_launch(self, member: Member, *, lost_syncs: int, wipe: bool) -> Launch:
-        """Return the runtime's instructions for the node's current incarnation."""
-        config = self._config
-        settings = replace(
-            config.settings,
-            directory=config.directory(member.name),
-            database=config.databases.get(member.name, ""),
-            incarnation=member.incarnation,
-            armed=[replace(point, seen=member.points_seen.get(point.name, 0)) for point in member.armed],
-            lose_tail=lost_syncs,
-        )
-        return Launch(
-            member.name,
-            member.incarnation,
-            self.program.command,
-            settings,
-            wipe,
-            has_detached_children=self.program.has_detached_children,
-            pauses_only_children=self.program.pauses_only_children,
-        )
 
     def _have_all_started(self) -> bool:
         """Return whether every node that was started is up or has failed to start."""
@@ -326,13 +321,13 @@ class Members:
         deadline_ns = self._runtime.now_ns() + to_ns(grace_s)
         self._runtime.call_at(deadline_ns, partial(self._kill_if_still_exiting, member, member.incarnation))
 
-    def restart(self, name: str, *, lost_syncs: int = 0, wipe: bool = False) -> None:
+    def restart(self, name: str, loss: DiskLoss = NO_LOSS) -> None:
         """Start a node as soon as its old process has exited. Does nothing if the node is running."""
         member = self.by_name[name]
         if member.is_exiting:
-            member.pending_restart = PendingRestart(lost_syncs, wipe)
+            member.pending_restart = loss
         elif member.state == "down":
-            self.start(name, lost_syncs=lost_syncs, wipe=wipe)
+            self.start(name, loss)
 
     def pause(self, name: str) -> None:
         member = self.by_name[name]
@@ -377,7 +372,7 @@ class Members:
 
     def _kill_process(self, member: Member) -> None:
         self._journal.event(Killed, node=member.name, incarnation=member.incarnation)
-        self._mark_down(member)
+        member.mark_down()
         member.is_exiting = True
         self._runtime.kill(member.name)
 
@@ -404,7 +399,7 @@ class Members:
         # killed itself only now, no fault will restart it, so we do.
         missed_its_restart = member.disk_fault == "ended" and not member.is_exiting
         self._journal.event(Exited, node=member.name, incarnation=member.incarnation, status=status, expected=True)
-        self._mark_down(member)
+        member.mark_down()
         member.is_exiting = False
         if member.pending_restart is not None:
             self._restart_if_pending(member)
@@ -415,7 +410,7 @@ class Members:
         """Count an exit that no fault caused as a problem, and restart the node if `system.on_exit` says so."""
         was_starting = member.state == "starting"
         self._record_unexpected_exit(member, status)
-        self._mark_down(member)
+        member.mark_down()
         self._restart_if_pending(member)
 
         self._report_death(member.name, status, was_starting=was_starting)
@@ -460,13 +455,8 @@ class Members:
         if stderr.refusal:
             raise RunError(f"{name} ended: {stderr.refusal}")
 
-    def _mark_down(self, member: Member) -> None:
-        member.state = "down"
-        member.is_paused = False
-        member.leads = None
-
     def _schedule_restart(self, member: Member) -> None:
-        member.pending_restart = PendingRestart()
+        member.pending_restart = NO_LOSS
         at_ns = max(self._runtime.now_ns(), member.started_ns + MIN_RESTART_INTERVAL_NS)
         self._runtime.call_at(at_ns, partial(self._restart_when_allowed, member))
 
@@ -479,10 +469,9 @@ class Members:
 
     def _restart_if_pending(self, member: Member) -> None:
         """Do the pending restart, unless a crash has cancelled it."""
-        restart = member.pending_restart
-        member.pending_restart = None
-        if restart is not None and member.state == "down":
-            self.start(member.name, lost_syncs=restart.lost_syncs, wipe=restart.wipe)
+        loss, member.pending_restart = member.pending_restart, None
+        if loss is not None and member.state == "down":
+            self.start(member.name, loss)
 
     def _read_stderr(self, name: str) -> NodeStderr:
         return NodeStderr(self._runtime.stderr_excerpt(name), self.program.explains_its_exit)

@@ -131,7 +131,7 @@ class Router:
         self._members = members
         self._journal = journal
         self._maelstrom_services = maelstrom_services
-        self._distrusts_lines = members.program.may_write_anything
+        self._distrusts_lines = members.program.is_external
         self.nodes = members.by_name
         self._logs_messages = journal.recorder.messages_wanted
         self._held_lines: dict[int, bytes] = {}  # Lines that a fault holds back, by message id.

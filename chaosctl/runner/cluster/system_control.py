@@ -9,6 +9,7 @@ from chaosctl.node.messages import Disk, Message
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.cluster.backends import Backends
 from chaosctl.runner.cluster.commands import Commands
+from chaosctl.runner.cluster.launch import DiskLoss
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
 from chaosctl.runner.recording.clock import RunClock
@@ -68,7 +69,7 @@ class SystemControl:
         if node in self.servers:
             self.backends.restart(node)
         else:
-            self.members.restart(node, lost_syncs=lost if disk == "lose-tail" else 0, wipe=disk == "wipe")
+            self.members.restart(node, DiskLoss(last_syncs=lost if disk == "lose-tail" else 0, is_wiped=disk == "wipe"))
 
     def pause(self, node: str) -> None:
         self._owner(node).pause(node)

@@ -27,6 +27,7 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.service import transport_of
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.cluster.launch import data_directory
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.trust import trust
 from chaosctl.runner.result import RunStatus
@@ -72,7 +73,7 @@ class RunFolder:
         try:
             (path / layout.EXPERIMENT_FILE).write_text(dump(experiment), encoding="utf-8")
             for node in plan.subject.nodes:
-                Path(run_folder.data_directory(node)).mkdir(parents=True)
+                data_directory(path, node).mkdir(parents=True)
         except OSError as error:
             raise cannot_write(path, error) from error
         run_folder.write_status(RunStatus())
@@ -81,10 +82,6 @@ class RunFolder:
     @property
     def is_simulated(self) -> bool:
         return self.runtime == "simulation"
-
-    def data_directory(self, node: str) -> str:
-        """Return an absolute path, because each node has its own working directory."""
-        return str((self.path / "nodes" / node / "data").absolute())
 
     def write_status(self, status: RunStatus) -> None:
         """Write run.json and the stderr of simulated nodes."""

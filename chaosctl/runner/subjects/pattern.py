@@ -143,7 +143,7 @@ class PatternSubject(Subject):
     def node_program(self) -> NodeProgram:
         # The path of a user's file must be absolute, because each node has its own working directory.
         name = str(self.experiment.code.folder / self._name) if is_user_file(self._name) else self._name
-        return NodeProgram(None, name, starts_slowly=False, may_write_anything=False, explains_its_exit=True)
+        return NodeProgram(None, name, explains_its_exit=True)
 
     # What it tells the recording.
 

@@ -9,14 +9,14 @@ The file also chooses the deployment:
 """
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
 from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.experiment.service import transport_of
-from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.cluster.launch import NodeProgram, data_directory
 from chaosctl.runner.subjects.deployment import Deploy
 from chaosctl.runner.subjects.own_requests_deployment import OwnRequestsDeployment, TrialDeployment
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
@@ -38,18 +38,17 @@ def adapter_program() -> NodeProgram:
         queues_early_messages=False,
         start_goal="it was ready",
         explains_its_exit=True,
-        has_detached_children=True,
-        pauses_only_children=True,
+        tests_its_children=True,
         cut_power=cut_power,
     )
 
 
 @contextmanager
 def install_services(
-    experiment: Experiment, system_class: type[System], data_directory: Callable[[str], str], seed: int
+    experiment: Experiment, system_class: type[System], run_folder: Path, seed: int
 ) -> Iterator[Deploy]:
     """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
-    data_folders = {node: Path(data_directory(node)) for node in experiment.system.node_names()}
+    data_folders = {node: data_directory(run_folder, node) for node in experiment.system.node_names()}
     with (
         _mount_disks(experiment, list(data_folders.values())) as why_not,
         _make_carrier(experiment, system_class, seed, data_folders) as carrier,

@@ -1,6 +1,5 @@
 """Services as the subject: real programs, each behind an adapter, on a network that faults can reach."""
 
-from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import cached_property
 from pathlib import Path
@@ -82,10 +81,10 @@ class ServicesSubject(Subject):
 
         return adapter_program()
 
-    def install(self, data_directory: Callable[[str], str], seed: int) -> AbstractContextManager[Deploy]:
+    def install(self, run_folder: Path, seed: int) -> AbstractContextManager[Deploy]:
         from chaosctl.runner.subjects.service_setup import install_services  # noqa: PLC0415 - needs Linux.
 
-        return install_services(self.experiment, self.system_class, data_directory, seed)
+        return install_services(self.experiment, self.system_class, run_folder, seed)
 
     # What it tells the recording.
 

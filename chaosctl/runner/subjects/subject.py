@@ -4,7 +4,6 @@ A `Subject` is what is known before a run, and its `Deployment` acts during one.
 defaults suit a program of which chaosctl knows nothing, so a kind of subject overrides only what it knows better.
 """
 
-from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -130,7 +129,7 @@ class Subject:
         """Return what each node runs on real processes."""
         raise NotImplementedError
 
-    def install(self, data_directory: Callable[[str], str], seed: int) -> AbstractContextManager[Deploy]:
+    def install(self, run_folder: Path, seed: int) -> AbstractContextManager[Deploy]:
         """Set up what real processes need before the first starts. The context gives the function that deploys."""
         return nullcontext(self.deployment_class)
 
