@@ -1,4 +1,4 @@
-"""Protects a simulation from calls whose results do not follow from the seed, and from endless loops.
+"""Protects a simulation from calls whose results do not follow from the seed.
 
 One `time.time()` in a pattern would make a failure impossible to replay. So the standard library's clocks, random
 functions, files, sockets and threads are patched during a simulation. They raise if a node's task or one of the
@@ -13,21 +13,19 @@ Patching cannot catch an earlier `from time import time`, `datetime.now()`, `pat
 import builtins
 import os
 import random
-import signal
 import socket
 import sys
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections import defaultdict
+from collections.abc import Callable
 from contextvars import ContextVar
 from types import FrameType, ModuleType
 from typing import Any, NamedTuple
 
 import trio
 
-from chaosctl.runner.runtimes.virtual_clock import VirtualClock
 from chaosctl.support.error_messages import user_files
 
 current_node: ContextVar[str | None] = ContextVar("current_node", default=None)
@@ -48,82 +46,81 @@ TRUSTED_PACKAGES = (
 )
 """Packages that are not guarded even inside a node's tasks. Their calls do not influence the run."""
 
-RANDOM_FUNCTIONS = (
-    "random randint randrange uniform choice choices shuffle sample gauss getrandbits expovariate seed betavariate "
-    "normalvariate triangular randbytes"
+
+class ForbiddenCalls(NamedTuple):
+    """Functions of the module or class `owner`, and what a pattern should use `instead`."""
+
+    owner: Any
+    names: str
+    """Separated by spaces."""
+    instead: str
+
+
+FORBIDDEN_CALLS = (
+    ForbiddenCalls(
+        random,
+        "random randint randrange uniform choice choices shuffle sample gauss getrandbits expovariate seed betavariate "
+        "normalvariate triangular randbytes",
+        "self.random, the node's own seeded generator",
+    ),
+    ForbiddenCalls(
+        time,
+        "time time_ns monotonic monotonic_ns perf_counter perf_counter_ns process_time process_time_ns",
+        "self.now()",
+    ),
+    ForbiddenCalls(time, "sleep", "await self.sleep(seconds)"),
+    ForbiddenCalls(os, "urandom", "self.random"),
+    ForbiddenCalls(uuid, "uuid1 uuid4", "self.random.getrandbits(128)"),
+    ForbiddenCalls(socket.socket, "__init__", "self.send and self.rpc"),
+    ForbiddenCalls(builtins, "open", "self.store"),
+    ForbiddenCalls(threading.Thread, "start", "self.spawn"),
 )
-CLOCK_FUNCTIONS = "time time_ns monotonic monotonic_ns perf_counter perf_counter_ns process_time process_time_ns"
-
-
-CHECK_INTERVAL_S = 1.0
-"""CPU time between two checks."""
-
-MAX_BUSY_S = 15.0
-"""CPU time without a simulation step after which the run is ended."""
 
 
 class NotInSimulationError(RuntimeError):
     """Simulated code made a call whose result does not follow from the seed."""
 
 
-@contextmanager
-def forbid_nondeterminism() -> Iterator[None]:
-    """Make nondeterministic calls raise NotInSimulationError. Blocks in different threads may overlap."""
-    token = object()
-    with _LOCK:
-        _ACTIVE_GUARDS.add(token)
-    try:
-        _install(_REPLACEMENTS)
-        yield
-    finally:
-        with _LOCK:
-            _ACTIVE_GUARDS.remove(token)
-            if not _ACTIVE_GUARDS:
-                _install(_ORIGINALS)
+class Guard:
+    """A context manager in which forbidden calls raise NotInSimulationError.
 
-
-class BusyLoop(BaseException):
-    """Interrupts a busy loop. It is a BaseException so that `except Exception` in a pattern cannot swallow it."""
-
-
-@contextmanager
-def stop_busy_loops(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator[None]:
-    """End the simulation if a node computes for `MAX_BUSY_S` without awaiting.
-
-    Once `is_interrupted` returns True, as after Ctrl-C, the limit drops to one check. The watchdog uses a signal, so it
-    does nothing outside of the main thread, or on Windows.
-
-    trio cannot interrupt such a task, and the virtual clock never gets a turn to notice it. So a timer signal fires
-    after every second of CPU time, and its handler checks whether the simulation has taken a step since the last
-    signal.
+    The patches affect the whole process, and simulations in different threads may overlap. So there is one `GUARD`,
+    and only the last block that ends restores the original functions.
     """
-    if threading.current_thread() is not threading.main_thread() or not hasattr(signal, "setitimer"):
-        yield
-        return
 
-    interval_s = min(CHECK_INTERVAL_S, MAX_BUSY_S)
-    last_position: tuple[int, int] | None = None
-    stuck_s = 0.0
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._open_blocks = 0
+        self._originals: _FunctionsByOwner = defaultdict(dict)
+        self.replacements: _FunctionsByOwner = defaultdict(dict)
+        for owner, names, instead in FORBIDDEN_CALLS:
+            for name in names.split():
+                self._originals[owner][name] = vars(owner)[name]
+                self.replacements[owner][name] = _make_guarded(owner, name, instead)
 
-    def on_alarm(_signal: int, _frame: FrameType | None) -> None:
-        nonlocal last_position, stuck_s
-        position = (clock.now_ns, clock.steps)  # `steps` restarts at 0 when time advances, so we need both.
-        stuck_s = stuck_s + interval_s if position == last_position else 0.0
-        last_position = position
+    def __enter__(self) -> None:
+        with self._lock:
+            self._open_blocks += 1
+            _install(self.replacements)
 
-        limit_s = interval_s if is_interrupted() else MAX_BUSY_S
-        node = current_node.get()  # The handler runs in the context of the interrupted task. None if that is no node.
-        if stuck_s >= limit_s and node is not None:
-            clock.end_by_limit(f"{node} computed for {stuck_s:g} s of CPU time and never waited")
-            raise BusyLoop
+    def __exit__(self, *_error: object) -> None:
+        with self._lock:
+            self._open_blocks -= 1
+            if not self._open_blocks:
+                _install(self._originals)
 
-    previous_handler = signal.signal(signal.SIGVTALRM, on_alarm)
-    signal.setitimer(signal.ITIMER_VIRTUAL, interval_s, interval_s)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-        signal.signal(signal.SIGVTALRM, previous_handler)
+
+_FunctionsByOwner = dict[Any, dict[str, Callable[..., Any]]]
+"""For each module or class, its functions by name."""
+
+
+def _install(functions_by_owner: _FunctionsByOwner) -> None:
+    for owner, functions in functions_by_owner.items():
+        if isinstance(owner, ModuleType):
+            vars(owner).update(functions)  # Twice as fast as setattr, and done for every run of a search.
+        else:
+            for name, function in functions.items():
+                setattr(owner, name, function)
 
 
 def _make_guarded(owner: Any, name: str, instead: str) -> Callable[..., Any]:
@@ -159,54 +156,4 @@ def _must_be_deterministic(module: str) -> bool:
     return current_node.get() is not None and top_level not in TRUSTED_PACKAGES
 
 
-class _ForbiddenCall(NamedTuple):
-    """A function of the module or class `owner`, and what a pattern should use `instead`."""
-
-    owner: object
-    name: str
-    instead: str
-
-
-def _forbidden_calls() -> Iterator[_ForbiddenCall]:
-    for name in RANDOM_FUNCTIONS.split():
-        yield _ForbiddenCall(random, name, "self.random, the node's own seeded generator")
-    for name in CLOCK_FUNCTIONS.split():
-        yield _ForbiddenCall(time, name, "self.now()")
-    yield _ForbiddenCall(time, "sleep", "await self.sleep(seconds)")
-    yield _ForbiddenCall(os, "urandom", "self.random")
-    yield _ForbiddenCall(uuid, "uuid1", "self.random.getrandbits(128)")
-    yield _ForbiddenCall(uuid, "uuid4", "self.random.getrandbits(128)")
-    yield _ForbiddenCall(socket.socket, "__init__", "self.send and self.rpc")
-    yield _ForbiddenCall(builtins, "open", "self.store")
-    yield _ForbiddenCall(threading.Thread, "start", "self.spawn")
-
-
-_Patches = list[tuple[Any, dict[str, Callable[..., Any]]]]
-"""Modules and classes, each with the functions to set on it by name."""
-
-
-def _install(patches: _Patches) -> None:
-    for owner, functions in patches:
-        if isinstance(owner, ModuleType):
-            vars(owner).update(functions)  # Twice as fast as setattr, and done for every run of a search.
-        else:
-            for name, function in functions.items():
-                setattr(owner, name, function)
-
-
-def _build_patches() -> tuple[_Patches, _Patches]:
-    """Return the original functions and their guarded replacements, grouped by module or class."""
-    originals: dict[Any, dict[str, Any]] = {}
-    replacements: dict[Any, dict[str, Any]] = {}
-    for owner, name, instead in _forbidden_calls():
-        originals.setdefault(owner, {})[name] = vars(owner)[name]
-        replacements.setdefault(owner, {})[name] = _make_guarded(owner, name, instead)
-    return list(originals.items()), list(replacements.items())
-
-
-_ORIGINALS, _REPLACEMENTS = _build_patches()
-
-_LOCK = threading.Lock()
-
-_ACTIVE_GUARDS: set[object] = set()
-"""One token per open `forbid_nondeterminism` block. The last block to exit restores the original functions."""
+GUARD = Guard()

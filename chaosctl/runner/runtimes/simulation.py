@@ -20,11 +20,12 @@ from outcome import Error, capture
 from chaosctl.node.seeds import LazyRandom, random_stream
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
 from chaosctl.runner.runtimes.fixed_order import run_in_fixed_order
-from chaosctl.runner.runtimes.guard import current_node, forbid_nondeterminism, stop_busy_loops
+from chaosctl.runner.runtimes.guard import GUARD, current_node
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, OutputProblem
 from chaosctl.runner.runtimes.simulated_node import Machine, MemoryDisk, Program, SimulatedHost
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, excerpt_of
 from chaosctl.runner.runtimes.virtual_clock import VirtualClock
+from chaosctl.runner.runtimes.watchdog import stop_busy_loops
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 
@@ -65,7 +66,7 @@ def run_simulated(
             clock.is_over = True
 
     scheduler_seed = random_stream(seed, "scheduler").getrandbits(64)
-    with forbid_nondeterminism(), stop_busy_loops(clock, is_interrupted):
+    with GUARD, stop_busy_loops(clock, is_interrupted):
         outcome = capture(run_in_fixed_order, run_main, clock, scheduler_seed)
 
     # When the clock ends a run, it cancels all tasks, and they may raise errors of their own. Those are only

@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaosctl.runner.runtimes import guard
+from chaosctl.runner.runtimes import guard, watchdog
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation
 from chaosctl.runner.runtimes.virtual_clock import LimitReached
@@ -97,13 +97,13 @@ def test_workloads_are_guarded() -> None:
 
 def test_patches_are_removed_after_the_run() -> None:
     simulate(start_one_node)
-    for owner, patches in guard._REPLACEMENTS:
+    for owner, patches in guard.GUARD.replacements.items():
         for name, patch in patches.items():
             assert getattr(owner, name) is not patch, name
 
 
 def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "MAX_BUSY_S", 0.05)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
 
     async def spin(_: SimulatedHost) -> None:
         while True:
@@ -115,8 +115,8 @@ def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def test_the_watchdog_allows_a_busy_node_that_yields(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "MAX_BUSY_S", 0.03)
-    monkeypatch.setattr(guard, "CHECK_INTERVAL_S", 0.005)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.03)
+    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.005)
 
     async def work(host: SimulatedHost) -> None:
         for _ in range(40):
@@ -128,11 +128,11 @@ def test_the_watchdog_allows_a_busy_node_that_yields(monkeypatch: pytest.MonkeyP
 
 
 def test_the_watchdog_ignores_the_runner(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "MAX_BUSY_S", 0.02)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.02)
 
     async def scenario(_simulation: Simulation) -> None:
         start_s = time.process_time()
-        while time.process_time() - start_s < 5 * guard.MAX_BUSY_S:
+        while time.process_time() - start_s < 5 * watchdog.MAX_BUSY_S:
             sum(range(100))
 
     simulate(scenario)

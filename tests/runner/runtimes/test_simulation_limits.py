@@ -24,7 +24,7 @@ from chaosctl.patterns.consensus.paxos import Acceptor, Prepare
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.runner.runtimes import guard, virtual_clock
+from chaosctl.runner.runtimes import virtual_clock, watchdog
 from chaosctl.runner.runtimes.guard import NotInSimulationError
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
@@ -157,14 +157,14 @@ class BusyLoop(Role):
 
 
 def test_the_watchdog_stops_a_busy_handler(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "MAX_BUSY_S", 0.05)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
     with pytest.raises(LimitReached, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
         run_role(BusyLoop, until_ms=2)
 
 
 def test_no_search_tolerates_a_run_that_the_simulation_had_to_stop(monkeypatch: pytest.MonkeyPatch) -> None:
     """A livelock after one fault in a hundred must not count as one of the few unknown runs that a search forgives."""
-    monkeypatch.setattr(guard, "MAX_BUSY_S", 0.05)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
 
     async def never_waits(_: Acceptor, _prepare: Prepare) -> None:
         await BusyLoop.on_go(BusyLoop, Go())
@@ -197,7 +197,7 @@ class InterruptedTwice(InterruptedOnce):
 @pytest.mark.parametrize("role", [InterruptedOnce, InterruptedTwice])
 def test_ctrl_c_interrupts_a_busy_handler(role: type[Role], monkeypatch: pytest.MonkeyPatch) -> None:
     """The first Ctrl-C takes effect at the next watchdog tick, and the second immediately."""
-    monkeypatch.setattr(guard, "CHECK_INTERVAL_S", 0.01)
+    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.01)
     previous_handler = signal.getsignal(signal.SIGINT)
     with pytest.raises(KeyboardInterrupt):
         run_role(role, until_ms=2)
@@ -205,7 +205,7 @@ def test_ctrl_c_interrupts_a_busy_handler(role: type[Role], monkeypatch: pytest.
 
 
 def test_ctrl_c_in_a_busy_handler_keeps_the_recording(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(guard, "CHECK_INTERVAL_S", 0.01)
+    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.01)
 
     async def never_waits(_: Acceptor, _prepare: Prepare) -> None:
         await InterruptedOnce.on_go(InterruptedOnce, Go())

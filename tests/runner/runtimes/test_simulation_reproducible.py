@@ -18,7 +18,7 @@ from chaosctl.runner.assembly import assemble
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import conduct
-from chaosctl.runner.runtimes import guard
+from chaosctl.runner.runtimes import watchdog
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
 
 TESTS = Path(__file__).parents[2]
@@ -82,7 +82,7 @@ def digests_in_subprocess(names: list[str], seed: int, hash_seed: str, python: s
 @pytest.mark.conformance
 def test_signals_do_not_affect_the_recording(monkeypatch: pytest.MonkeyPatch) -> None:
     without_signals = digest("multi-paxos/crash", SEED)
-    monkeypatch.setattr(guard, "CHECK_INTERVAL_S", 0.001)  # The watchdog then signals hundreds of times.
+    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.001)  # The watchdog then signals hundreds of times.
     assert digest("multi-paxos/crash", SEED) == without_signals
 
 
