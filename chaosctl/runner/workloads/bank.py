@@ -1,11 +1,15 @@
-"""The `bank` workload: transfers between accounts on different nodes, and audits of the balances.
+"""The `bank` and `order` workloads: transactions on accounts of different nodes, and audits of the balances.
 
 As in Jepsen's bank test, transfers keep the total constant, so one that is applied in part shows in the audits. An
 *audit* reads the accounts of one node. Clients audit now and then during the run, and audit every node at its end.
 
-    operation  value                                     result
-    transfer   {"from": "a0", "to": "a1", "amount": 10}  the same
-    audit      null                                      {"a0": 90, "a3": 100}
+An order must take effect in three services (orders, stock, payment) or in none. Their accounts hold the units of an
+item, or the money of a customer. So an order that took the stock but not the payment shows in the audits too.
+
+    operation  value                                          result
+    transfer   {"from": "a0", "to": "a1", "amount": 10}       the same
+    buy        {"customer": "c0", "item": "i0", "price": 10}  the same
+    audit      null                                           {"a0": 90, "a3": 100}
 
 A transfer may also name a *guarantor*, a third account that must be able to pay the amount too.
 """
@@ -29,12 +33,34 @@ from chaosctl.runner.workloads.workload import (
 )
 
 TRANSFER_FIELDS = {"from", "to", "amount"}
+ORDER_FIELDS = {"customer", "item", "price"}
 
 HOT_ACCOUNTS = (0, 1)
 """The numbers of the accounts for which the transfers of the option `hot` compete."""
 
 AUDITED_ROLE = "resource-manager"
 """The role that holds accounts. If the system does not have it, clients audit every node."""
+
+
+class AuditedWorkload(Workload):
+    """Base class with the audits. A subclass adds one kind of transaction, whose result is its value."""
+
+    idempotent = frozenset({"audit"})
+
+    @property
+    def audited_nodes(self) -> tuple[str, ...]:
+        return self.placement.get(AUDITED_ROLE) or self.nodes
+
+    def random_audit(self, random: Random) -> Invocation:
+        return Invocation("audit", node=random.choice(self.audited_nodes))
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        if invocation.f != "audit":
+            return Outcome("ok", invocation.value)
+        return Outcome("ok", {str(account): require_int(balance) for account, balance in reply["balances"].items()})
+
+    def final(self) -> list[Invocation]:
+        return [Invocation("audit", node=node, final=True) for node in self.audited_nodes]
 
 
 class BankOptions(Options, frozen=True):
@@ -59,7 +85,7 @@ class BankOptions(Options, frozen=True):
         return {"audit": self.audits, "transfer": 1 - self.audits}
 
 
-class Bank(Workload):
+class Bank(AuditedWorkload):
     """Clients `transfer` money between accounts, and `audit` the accounts of one node.
 
     If the system refuses a transfer (insufficient funds, aborted), the operation fails. At the end, clients audit
@@ -70,22 +96,19 @@ class Bank(Workload):
     options: BankOptions
     operations = ("transfer", "audit")
     refusals: ClassVar[Refusals] = {"transfer": BUSINESS_REFUSAL}
-    idempotent = frozenset({"audit"})
     settle = 1.0
 
     def __post_init__(self) -> None:
-        account_hosts = self.placement.get(AUDITED_ROLE)
-        self._audited_nodes = account_hosts or self.nodes
         # The checks need the opening balances. A pattern with the AUDITED_ROLE provides them, and so does the option
         # `balance`. Without either, clients must audit every node before the first transfer changes anything.
-        has_known_balances = account_hosts is not None or self.options.balance is not None
+        has_known_balances = AUDITED_ROLE in self.placement or self.options.balance is not None
         self._awaiting_first_audit = set() if has_known_balances else set(self.nodes)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if self._awaiting_first_audit:
             return Invocation("audit", node=random.choice(sorted(self._awaiting_first_audit)))
         if random.random() < self.options.audits:
-            return Invocation("audit", node=random.choice(self._audited_nodes))
+            return self.random_audit(random)
         return self._random_transfer(random)
 
     def scripted(self, f: str, value: Any) -> Invocation:
@@ -104,15 +127,10 @@ class Bank(Workload):
         return {"type": message_type, **invocation.value}
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
-        if invocation.f == "transfer":
-            return Outcome("ok", invocation.value)
-        balances = balances_of(reply)
-        if invocation.node is not None:
+        outcome = super().outcome(invocation, reply)
+        if invocation.f == "audit" and invocation.node is not None:
             self._awaiting_first_audit.discard(invocation.node)
-        return Outcome("ok", balances)
-
-    def final(self) -> list[Invocation]:
-        return [Invocation("audit", node=node, final=True) for node in self._audited_nodes]
+        return outcome
 
     def _random_transfer(self, random: Random) -> Invocation:
         is_hot = random.random() < self.options.hot
@@ -127,6 +145,58 @@ class Bank(Workload):
         return Invocation("transfer", value)
 
 
-def balances_of(reply: Body) -> dict[str, int]:
-    """Return the balances in the reply to an audit, by account."""
-    return {str(account): require_int(balance) for account, balance in reply["balances"].items()}
+class OrderOptions(Options, frozen=True):
+    """What customers c0, c1, ... do with the items i0, i1, ..."""
+
+    inherited_from_pattern: ClassVar[tuple[str, ...]] = ("items", "customers")
+
+    items: Count = 5
+    """Number of items. Default: as many as the pattern has."""
+    customers: Count = 10
+    """Number of customers. Default: as many as the pattern has."""
+    hot: Share = 0.0
+    """Share of orders for i0, which is soon sold out."""
+    audits: Share = 0.1
+    """Share of audits."""
+    most: Count = 20
+    """The most that an order costs. Prices are drawn uniformly from 1 to this."""
+
+    def shares(self) -> dict[str, float]:
+        return {"audit": self.audits, "buy": 1 - self.audits}
+
+
+class OrderWorkload(AuditedWorkload):
+    """Clients `buy` one unit of an item, and `audit` the accounts of one node.
+
+    If the system refuses an order (sold out, insufficient funds, aborted), the operation fails. At the end, clients
+    audit every node.
+    """
+
+    Options = OrderOptions
+    options: OrderOptions
+    operations = ("buy", "audit")
+    refusals: ClassVar[Refusals] = {"buy": BUSINESS_REFUSAL}
+    exhaustible = frozenset({"buy"})  # Once stock or money is used up, a healthy system refuses every order.
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        if random.random() < self.options.audits:
+            return self.random_audit(random)
+
+        is_hot = random.random() < self.options.hot
+        item = 0 if is_hot else random.randrange(self.options.items)
+        customer = random.randrange(self.options.customers)
+        price = random.randint(1, self.options.most)
+        return Invocation("buy", {"customer": f"c{customer}", "item": f"i{item}", "price": price})
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return an order of `{ customer, item, price }`, or an audit of the step's node, which takes no value."""
+        if f == "buy" and not (isinstance(value, dict) and set(value) == ORDER_FIELDS):
+            raise ValueError('buy takes { customer = "c0", item = "i0", price = 10 }')
+        if f == "audit" and value is not None:
+            raise ValueError("an audit takes no value")
+        return Invocation(f, value)
+
+    def request(self, invocation: Invocation) -> Body:
+        if invocation.f == "audit":
+            return {"type": "audit"}
+        return {"type": "order", **invocation.value}

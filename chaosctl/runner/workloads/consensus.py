@@ -1,4 +1,4 @@
-"""Workloads for protocols that agree on a value or a leader: `consensus`, `leadership`, `suspects`, `fenced-work`.
+"""Workloads for protocols in which nodes agree: on a value, a leader, who has crashed, or whose work counts.
 
 They keep almost no state. The checks compare the answers with each other and with the nodes' events.
 
@@ -8,11 +8,16 @@ They keep almost no state. The checks compare the answers with each other and wi
     who-leads  the leader, and the term in which it leads
     suspects   the nodes that a failure detector believes to have crashed
     work       the node that did the work, its fencing token, and the position of that work
+    task       the run of the task that counts
+    audit      that run, for every task
 
 A *fencing token* is a number that grows with each new holder of a lease. A resource uses it to reject an earlier holder
 that still believes it has the lease.
 
-The last three operations take no argument, so the defaults of `Workload` choose and send them.
+If a worker seems to have failed, the system gives its task to another. So a task may have several *runs*, but the
+system must accept the result of only one.
+
+An operation without an argument, such as `work`, is chosen and sent by the defaults of `Workload`.
 """
 
 from itertools import count
@@ -92,3 +97,41 @@ class FencedWork(Workload):
             "position": require_int(reply["position"]),
         }
         return Outcome("ok", result)
+
+
+class Tasks(Workload):
+    """Clients submit tasks with unique numbers, and learn which run of a task counts.
+
+    At the end, an audit of every node returns which run of each task counts.
+    """
+
+    operations = ("task", "audit")
+    idempotent = frozenset({"audit"})
+
+    def __post_init__(self) -> None:
+        self._next_task = count(1)
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        return Invocation("task", next(self._next_task))
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a task by its number, or an audit, which takes no value."""
+        if f == "task" and not isinstance(value, int):
+            raise ValueError("a task takes its number")
+        if f == "audit" and value is not None:
+            raise ValueError("an audit takes no value")
+        return Invocation(f, value)
+
+    def request(self, invocation: Invocation) -> Body:
+        if invocation.f == "audit":
+            return {"type": "audit"}
+        return {"type": "submit", "task": invocation.value}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        """Return the accepted run of one task or, for an audit, of every task."""
+        if invocation.f == "task":
+            return Outcome("ok", {"task": invocation.value, "run": str(reply["run"])})
+        return Outcome("ok", {str(task): str(run) for task, run in reply["runs"].items()})
+
+    def final(self) -> list[Invocation]:
+        return [Invocation("audit", node=node, final=True) for node in self.nodes]
