@@ -1,4 +1,4 @@
-"""Locates the programs that an experiment starts, and checks that this machine can run them.
+"""Locates the programs that an experiment starts, and says before the run if one of them cannot start.
 
 Paths become absolute, because each node runs in its own folder and the copy of the experiment in the results must stay
 runnable.
@@ -6,20 +6,15 @@ runnable.
 
 import os
 import shutil
-import sys
 from collections.abc import Sequence
-from itertools import chain
 from pathlib import Path
 
 from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable
-from chaosctl.experiment.service import packet_settings, transport_of
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.experiment.variables import unset_variable_text
-from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
-from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, require_linux
 from chaosctl.support.masking import references
 
@@ -30,7 +25,7 @@ INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", "
 def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
     """Return the experiment of `toml_file` with absolute paths in its services, faults and scenario.
 
-    Raises BadInput if a program, an environment variable or a required Linux feature is missing.
+    Raises BadInput if a program, or an environment variable that it is given, is missing.
     """
     require_linux()
     _require_environment_variables(experiment, toml_file)
@@ -40,9 +35,6 @@ def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
         for name, service in experiment.system.services.items()
     }
     system = experiment.system.model_copy(update={"services": services})
-    _require_installed_servers(experiment, toml_file)
-    _check_namespaces(experiment, toml_file)
-
     faults = [_resolve_fault(fault, toml_file, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
     workload = experiment.workload
     if workload.scenario:
@@ -57,46 +49,6 @@ def resolve_command(command: Sequence[str], toml_file: Path, key: str) -> list[s
     if problem := _why_it_cannot_start(absolute_command, toml_file.parent):
         raise BadInput(f"{toml_file}: {key}: {problem}")
     return absolute_command
-
-
-# What this machine must have.
-
-
-def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
-    """Raise BadInput if a server or its driver is not installed, or if the server is too old for its options."""
-    system = experiment.system
-    for name, service in system.services.items():
-        if not service.kind:
-            continue
-        server_class = load_system(service.kind)
-        table = f"{toml_file}: {path_text(system.path_of(name))}"
-        if install_command := server_class.install_command(only_drivers=service.container is not None):
-            missing = f"the driver for {service.subject}" if service.container else service.subject
-            raise BadInput(f"{table}.kind: {missing} is not installed. Run: {install_command}")
-        if problem := server_class.why_too_old_for(service.options):
-            raise BadInput(f"{table}.options.{problem} Put the folder of a newer one first in PATH.")
-
-
-def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
-    """Raise BadInput if the run needs Linux's network namespaces, and this machine forbids them.
-
-    The transport "packets" gives each node a network of its own, so it cannot work without them. The transport
-    "streams" uses a TCP proxy, and needs them only to hide real servers from other users. There we warn and go on.
-    """
-    system = experiment.system
-    transport = transport_of(experiment)
-    has_servers = any(service.kind and not service.container for service in system.services.values())
-    uses_namespaces = transport == "packets" or (transport == "streams" and has_servers)
-    reason = why_namespaces_are_forbidden() if uses_namespaces else None
-    if not reason:
-        return
-
-    if transport == "packets":
-        # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
-        network_keys = [(*system.path_of(name), "network") for name, table in system.services.items() if table.network]
-        setting = next(chain(packet_settings(experiment), network_keys))
-        raise BadInput(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
-    sys.stderr.write(f"Other users of this machine can connect to {system.subject} during the run: {reason}\n")
 
 
 def _require_environment_variables(experiment: Experiment, toml_file: Path) -> None:

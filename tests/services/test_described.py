@@ -112,7 +112,7 @@ def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
 
 def test_only_packet_faults_need_namespaces(monkeypatch):
     monkeypatch.setattr(
-        "chaosctl.runner.programs.why_namespaces_are_forbidden", lambda: "Linux forbids it. Run: sudo sysctl"
+        "chaosctl.runner.subjects.services.why_namespaces_are_forbidden", lambda: "Linux forbids it. Run: sudo sysctl"
     )
     store = EXAMPLES / "kvd" / "majority.toml"
     loss = 'faults=[{ kind = "loss" }]'

@@ -1,7 +1,9 @@
 """Services as the subject: real programs, each behind an adapter, on a network that faults can reach."""
 
+import sys
 from contextlib import AbstractContextManager
 from functools import cached_property
+from itertools import chain
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -9,6 +11,8 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.placement import place_services
+from chaosctl.experiment.service import packet_settings, transport_of
+from chaosctl.experiment.toml.positions import path_text
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.recording.lateness import TimeLimit
@@ -17,7 +21,9 @@ from chaosctl.runner.subjects.subject import Subject
 from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.runner.workloads.workload import Workload
 from chaosctl.services.containers.engine import connect_to_engine
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import LEADER_EVENTS, System, load_system
+from chaosctl.support.errors import BadInput
 from chaosctl.support.text import shell_argument
 
 
@@ -58,6 +64,12 @@ class ServicesSubject(Subject):
         return super().with_own_checks(names)
 
     # What it needs from the machine.
+
+    def locate_programs(self, file: Path) -> None:
+        """Also raise BadInput if a server or a feature of Linux is missing."""
+        super().locate_programs(file)
+        _require_installed_servers(self.experiment, file)
+        _check_namespaces(self.experiment, file)
 
     def node_timeouts(self) -> list[TimeLimit]:
         return [TimeLimit(self.system_class.failure_timeout_s, "")]
@@ -102,3 +114,40 @@ class ServicesSubject(Subject):
     def versions(self) -> dict[str, str]:
         version = self.system_class.version()
         return {"system": version} if version else {}
+
+
+def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
+    """Raise BadInput if a server or its driver is not installed, or if the server is too old for its options."""
+    system = experiment.system
+    for name, service in system.services.items():
+        if not service.kind:
+            continue
+        server_class = load_system(service.kind)
+        table = f"{toml_file}: {path_text(system.path_of(name))}"
+        if install_command := server_class.install_command(only_drivers=service.container is not None):
+            missing = f"the driver for {service.subject}" if service.container else service.subject
+            raise BadInput(f"{table}.kind: {missing} is not installed. Run: {install_command}")
+        if problem := server_class.why_too_old_for(service.options):
+            raise BadInput(f"{table}.options.{problem} Put the folder of a newer one first in PATH.")
+
+
+def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
+    """Raise BadInput if the run needs Linux's network namespaces, and this machine forbids them.
+
+    The transport "packets" gives each node a network of its own, so it cannot work without them. The transport
+    "streams" uses a TCP proxy, and needs them only to hide real servers from other users. There we warn and go on.
+    """
+    system = experiment.system
+    transport = transport_of(experiment)
+    has_servers = any(service.kind and not service.container for service in system.services.values())
+    uses_namespaces = transport == "packets" or (transport == "streams" and has_servers)
+    reason = why_namespaces_are_forbidden() if uses_namespaces else None
+    if not reason:
+        return
+
+    if transport == "packets":
+        # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
+        network_keys = [(*system.path_of(name), "network") for name, table in system.services.items() if table.network]
+        setting = next(chain(packet_settings(experiment), network_keys))
+        raise BadInput(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
+    sys.stderr.write(f"Other users of this machine can connect to {system.subject} during the run: {reason}\n")
