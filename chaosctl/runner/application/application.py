@@ -65,6 +65,7 @@ class Application:
     _attempts: list[RequestAttempt] = field(default_factory=list)
     _finished_ids: set[str] = field(default_factory=set)
     _final: FinalReading | None = None
+    """The reading that the check will judge."""
 
     def __post_init__(self) -> None:
         self.contracts = contracts_of(self.experiment)
@@ -75,76 +76,7 @@ class Application:
             sent_ns = 0  # The history shows the operations of the preflight at time 0.
         self._attempts.append(RequestAttempt(invocation.value, sent_ns, row))
 
-    async def wait_for_new_effects(self, since_ns: int, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait until operations that were sent after a fault have effects, and return what is missing at the timeout.
-
-        An application may answer requests while its worker is stuck. Without this wait, a later crash could restart
-        that worker and hide the problem.
-        """
-        self.workload.is_holding = True  # This lowers the request rate, so that a slow worker can catch up.
-        problem = await self._wait_for_outcomes(since_ns, READ_INTERVAL_NS)
-        # A worker that gets through repeated jobs adds no effect. So the wait also goes on while the backlog shrinks.
-        backlog = math.inf
-        while problem and (pending := sum((await self.queries.read()).pending.values())) < backlog:
-            backlog = pending
-            problem = await self._wait_for_outcomes(since_ns, timeout_ns)
-        self.workload.is_holding = False
-        return [] if problem is None else _unfinished("new operations", problem)
-
-    async def refresh(self) -> bool:
-        """Read the effects into `traces`, and return whether all queries worked."""
-        reading = await self.queries.read(with_pending=False)
-        if not reading.error:
-            self.traces = self._make_traces(reading)
-        return not reading.error
-
-    async def wait_until_finished(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait until the application has finished its work or the time is up. This is a `Wait` for stalled work.
-
-        A further call succeeds if any of that work gets done. If none does, the earlier reading stays the last one, so
-        that the application is not blamed for what a restart in between has wiped.
-        """
-        earlier = self._final
-        final = await self._take_last_reading(timeout_ns)
-        incomplete = self._incomplete_traces(final.reading)
-        if earlier is None:
-            self._final = final
-            is_stalled = final.ending == "timeout" and bool(incomplete)
-        elif final.reading.error or len(incomplete) >= len(self._incomplete_traces(earlier.reading)):
-            final = earlier
-            is_stalled = True
-        else:
-            self._final = final
-            is_stalled = False
-        if not is_stalled:
-            return []
-        example = self._incomplete_traces(final.reading)[0]
-        return _unfinished("earlier operations", f"{example.operation} {example.id} has {example.counts_text}")
-
-    def record_last_reading(self) -> None:
-        assert self._final is not None, "`wait_until_finished` comes first"
-        self.journal.event(EffectsRead, final=self._final)
-
-    async def _take_last_reading(self, timeout_ns: int) -> FinalReading:
-        since_ns = self.clock.now_ns()
-        wait = FinalWait(since_ns, self.settle_ns, timeout_ns, self._deadline_ns)
-        while True:
-            asked_ns = self.clock.now_ns()
-            reading = await self.queries.read()
-            ending = wait.add_reading(reading, len(self._incomplete_traces(reading)), asked_ns, self.machine_stalls())
-            if ending is not None:
-                return FinalReading(
-                    self.contracts, reading, ending, since_ns, asked_ns, sorted(self.judged_ids), wait.overtime_ns
-                )
-            await self.clock.sleep(READ_INTERVAL_NS)
-
-    def _incomplete_traces(self, reading: Reading) -> list[Trace]:
-        return [trace for trace in self._make_traces(reading) if trace.is_incomplete]
-
-    def machine_stalls(self) -> list[Stall]:
-        """Return the stalls of the machine so far, in run time."""
-        stalls = self.journal.runtime.peek_stalls()
-        return [Stall(stall.start_ns - self.journal.zero_ns, stall.length_ns) for stall in stalls]
+    # Before the run.
 
     async def wait_for_first_effects(self) -> None:
         """Wait for the effects of the preflight's requests, then try all queries.
@@ -172,6 +104,73 @@ class Application:
                 )
         if error := (await self.queries.read()).error:
             raise RunError(error)
+
+    # After each fault.
+
+    async def wait_for_new_effects(self, since_ns: int, timeout_ns: int) -> list[UnservedOperation]:
+        """Wait until operations that were sent after a fault have effects, and return what is missing at the timeout.
+
+        An application may answer requests while its worker is stuck. Without this wait, a later crash could restart
+        that worker and hide the problem.
+        """
+        self.workload.is_holding = True  # This lowers the request rate, so that a slow worker can catch up.
+        problem = await self._wait_for_outcomes(since_ns, READ_INTERVAL_NS)
+        # A worker that gets through repeated jobs adds no effect. So the wait also goes on while the backlog shrinks.
+        backlog = math.inf
+        while problem and (pending := sum((await self.queries.read()).pending.values())) < backlog:
+            backlog = pending
+            problem = await self._wait_for_outcomes(since_ns, timeout_ns)
+        self.workload.is_holding = False
+        return [] if problem is None else _unfinished("new operations", problem)
+
+    # At the end.
+
+    async def wait_until_finished(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Wait until the application has finished its work or the time is up. This is a `Wait` for stalled work.
+
+        A further call succeeds if any of that work gets done. If none does, the earlier reading stays the last one, so
+        that the application is not blamed for what a restart in between has wiped.
+        """
+        final = await self._take_last_reading(timeout_ns)
+        incomplete = self._incomplete_traces(final.reading)
+        if self._final is None:
+            self._final = final
+            return _stalled(incomplete) if final.ending == "timeout" and incomplete else []
+
+        incomplete_before = self._incomplete_traces(self._final.reading)
+        if final.reading.error or len(incomplete) >= len(incomplete_before):
+            return _stalled(incomplete_before)
+        self._final = final
+        return []
+
+    def record_last_reading(self) -> None:
+        assert self._final is not None, "`wait_until_finished` comes first"
+        self.journal.event(EffectsRead, final=self._final)
+
+    async def _take_last_reading(self, timeout_ns: int) -> FinalReading:
+        since_ns = self.clock.now_ns()
+        wait = FinalWait(since_ns, self.settle_ns, timeout_ns, self._deadline_ns)
+        while True:
+            asked_ns = self.clock.now_ns()
+            reading = await self.queries.read()
+            ending = wait.add_reading(reading, len(self._incomplete_traces(reading)), asked_ns, self.clock.stalls())
+            if ending is not None:
+                return FinalReading(
+                    self.contracts, reading, ending, since_ns, asked_ns, sorted(self.judged_ids), wait.overtime_ns
+                )
+            await self.clock.sleep(READ_INTERVAL_NS)
+
+    # Readings and traces.
+
+    async def refresh(self) -> bool:
+        """Read the effects into `traces`, and return whether all queries worked."""
+        reading = await self.queries.read(with_pending=False)
+        if not reading.error:
+            self.traces = self._make_traces(reading)
+        return not reading.error
+
+    def _incomplete_traces(self, reading: Reading) -> list[Trace]:
+        return [trace for trace in self._make_traces(reading) if trace.is_incomplete]
 
     async def _wait_for_outcomes(self, since_ns: int, timeout_ns: int) -> str | None:
         """Wait until one request of each kind, sent since then, has an outcome. Return what is missing, if any.
@@ -320,6 +319,11 @@ def contracts_of(experiment: Experiment) -> dict[str, Contract]:
 def _unfinished(operations: str, problem: str) -> list[UnservedOperation]:
     """Reads in a report as: The application did not serve new operations completely."""
     return [UnservedOperation("The application", f"{operations} completely", problem)]
+
+
+def _stalled(incomplete: list[Trace]) -> list[UnservedOperation]:
+    example = incomplete[0]
+    return _unfinished("earlier operations", f"{example.operation} {example.id} has {example.counts_text}")
 
 
 def _no_first_effects(problem: str, waited_ns: int, *, is_idle: bool, exited_node: str | None) -> RunError:

@@ -2,15 +2,17 @@
 
 `history/changes.py` defines changes. This module measures them, from `begin` until each `read`.
 
-It also finds the *backlog*, work that is still pending. The file may count that in `[expect.pending]`. Otherwise it is
-any queue or table that has grown, although it normally returns to its old size.
+A server sends its tables in numbered *parts*, and after the first reading only those that have changed. Rows are not
+compared as they are, because IDs and times differ for each request. If an order takes 2 from a stock of 10, the changes
+are "one more row in orders" and "stock.count falls by 2".
 """
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from itertools import zip_longest
 
 import msgspec
 
@@ -18,7 +20,7 @@ from chaosctl.analysis.history.changes import Changes, Measure
 from chaosctl.experiment.model import Experiment
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.application.queries import Queries
-from chaosctl.services.servers.queries import BacklogQuery, TablesQuery
+from chaosctl.services.servers.queries import TablesQuery
 from chaosctl.services.servers.tables import DIGEST_MARK, TIME, Cell, Row, TablesReading
 from chaosctl.services.traffic.labels import AnswerKind
 from chaosctl.services.traffic.turns import REQUEST_LABEL
@@ -41,18 +43,17 @@ MAX_VALUES_CHARS = 80
 _Parts = dict[tuple[str, int], list[tuple[str, Row]]]
 """The rows with their keys, by table and number of the part."""
 
-_RowKey = tuple[str, str]
-"""A table and a primary key."""
-
 
 @dataclass
 class _Database:
     """The last reading of one server, and the rows that have changed since `begin`."""
 
     token: str = ""
+    """Names the last reading, so that the server can leave out the parts that are still the same."""
     columns: dict[str, list[str]] = field(default_factory=dict)
     parts: _Parts = field(default_factory=dict)
     parts_before: _Parts = field(default_factory=dict)
+    """The parts that have changed since `begin`, as they were then."""
 
     def update(self, reading: TablesReading) -> None:
         self.token = reading.token
@@ -68,22 +69,16 @@ class _Database:
 
     def changed_rows(self) -> Iterator[tuple[str, Row | None, Row | None]]:
         """Yield the table, the old row and the new one. An update may move a row into another part."""
-        old: defaultdict[_RowKey, list[Row]] = defaultdict(list)  # Lists, because equal rows may lack a primary key.
-        new: defaultdict[_RowKey, list[Row]] = defaultdict(list)
-        for (table, number), old_rows in self.parts_before.items():
-            for versions, rows in ((old, old_rows), (new, self.parts[table, number])):
-                for key, row in rows:
-                    versions[table, key].append(row)
-        for place in old.keys() | new.keys():
-            before, after = old[place], new[place]
-            for position in range(max(len(before), len(after)) if before != after else 0):
-                old_row = before[position] if position < len(before) else None
-                new_row = after[position] if position < len(after) else None
-                yield place[0], old_row, new_row
+        old = _rows_by_key(self.parts_before)
+        new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
+        for table, key in old.keys() | new.keys():
+            if old[table, key] != new[table, key]:
+                for old_row, new_row in zip_longest(old[table, key], new[table, key]):
+                    yield table, old_row, new_row
 
 
 class ChangeWatcher:
-    """Measures the changes and the backlog. It must see every labelled message."""
+    """Measures the changes. It must see every labelled message."""
 
     def __init__(self, experiment: Experiment, queries: Queries) -> None:
         self.error = ""
@@ -100,15 +95,10 @@ class ChangeWatcher:
         self._stub_messages: list[LabelledMessage] = []
         self._effects_before: dict[str, int] = {}
         self._effects: dict[str, int] = {}
-        self._usual_backlog: dict[str, int] = {}
-        self._has_learned_backlog = False
-        self._growing_queues: set[str] = set()
 
     def saw_message(self, message: LabelledMessage) -> None:
         if (message.source if message.is_answer else message.dest) in self._stub_of_node:
             self._stub_messages.append(message)
-
-    # Changes.
 
     async def begin(self) -> None:
         """Measure from now on."""
@@ -153,10 +143,10 @@ class ChangeWatcher:
 
     def _calls(self) -> Counter[Measure]:
         """Count the calls to stubs. The turns of an unknown protocol count as one: a retry repeats some."""
-        distinct_calls = {
-            (call.dest, call.label, 0 if call.label == REQUEST_LABEL else call.idempotency_key or call.id)
-            for call in self._accepted_calls()
-        }
+        distinct_calls = set()
+        for call in self._accepted_calls():
+            identity = None if call.label == REQUEST_LABEL else call.idempotency_key or call.id
+            distinct_calls.add((call.dest, call.label, identity))
         return Counter(Measure("calls", self._stub_of_node[node], label) for node, label, _ in distinct_calls)
 
     def _accepted_calls(self) -> list[LabelledMessage]:
@@ -177,47 +167,18 @@ class ChangeWatcher:
         table = measure.subject.rpartition("/")[2]
         return measure.kind != "effect" and any(table in re.findall(r"[\w.]+", effect.sql or "") for effect in effects)
 
-    # The backlog.
 
-    async def learn_backlog(self) -> None:
-        """Take the present sizes as usual. A queue that has grown since the last call holds results, and not work."""
-        sizes = await self._queue_sizes()
-        if self._has_learned_backlog and not self._expect.pending:
-            self._growing_queues |= {name for name, size in sizes.items() if size > self._usual_backlog.get(name, 0)}
-        self._usual_backlog = sizes
-        self._has_learned_backlog = True
-
-    async def forget_backlog(self, logs: Collection[str] = ()) -> None:
-        """Stop waiting for what is pending now. `logs` have kept their new items, although all work was done."""
-        self._growing_queues.update(() if self._expect.pending else logs)
-        self._usual_backlog = await self._queue_sizes()
-
-    async def backlog(self, changes: Changes, usual_tables: Collection[str]) -> dict[str, float]:
-        """Return the pending work by name. Tables that the request changes anyway, `usual_tables`, hold none."""
-        backlog: dict[str, float] = {}
-        for name, size in (await self._queue_sizes()).items():
-            usual_size = self._usual_backlog[name] = min(size, self._usual_backlog.get(name, 0))
-            if size > usual_size:
-                backlog[name] = size - usual_size
-        if not self._expect.pending:
-            for (kind, table, _), count in changes.items():
-                if kind == "rows" and float(count) > 0 and table not in usual_tables:
-                    backlog[table] = float(count)
-        return {name: size for name, size in backlog.items() if name not in self._growing_queues}
-
-    async def _queue_sizes(self) -> dict[str, int]:
-        """Return the size of each queue. One that cannot be read counts as pending."""
-        if self._expect.pending:
-            reading = await self._queries.read()
-            return {reading.error: 1} if reading.error else reading.pending
-        sizes: dict[str, int] = {}
-        for service in self._queries.services_that_answer("backlog"):
-            result = await self._queries.run(BacklogQuery(), service)
-            sizes |= {service: 1} if result.error else msgspec.json.decode(result.document, type=dict[str, int])
-        return sizes
+def _rows_by_key(parts: _Parts) -> defaultdict[tuple[str, str], list[Row]]:
+    """Group rows by table and primary key. A group has several if equal rows lack such a key."""
+    groups: defaultdict[tuple[str, str], list[Row]] = defaultdict(list)
+    for (table, _number), rows in parts.items():
+        for key, row in rows:
+            groups[table, key].append(row)
+    return groups
 
 
 def _changes_of(database: _Database, prefix: str) -> dict[Measure, float | str]:
+    """Sum up the changed rows: their number, the amounts in numeric columns, and the new values in other columns."""
     numbers: defaultdict[Measure, float] = defaultdict(float)
     values: defaultdict[Measure, Counter[str]] = defaultdict(Counter)
     for table, old, new in database.changed_rows():

@@ -1,14 +1,14 @@
 """Reads the state of an application with the queries of `[expect.effects]` and `[expect.pending]`.
 
 The first kind lists the IDs of the requests that have had some effect. The second counts unfinished work, such as the
-messages in a queue.
+messages in a queue. `Backlog` estimates that work if the file has no such query.
 
 Only adapters are inside the application's network, so the runner asks them to run the queries. Queries and results
 bypass the faults, and are not operations of the history. A result comes back in a file, because it may be longer than a
 line of the node protocol.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from itertools import count
 from pathlib import Path
 
@@ -20,7 +20,7 @@ from chaosctl.experiment.model import Experiment, QueryTable
 from chaosctl.experiment.placement import NodesByRole
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.recording.clock import RunClock
-from chaosctl.services.servers.queries import MAX_QUERY_S, Query, QueryRequest, QueryResult, query_of
+from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, Query, QueryRequest, QueryResult, query_of
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, RunError
 from chaosctl.support.units import NS_PER_MS, to_ns
@@ -111,6 +111,54 @@ class Queries:
             poll_ns=POLL_NS,
         )
         return _take_result(file) or QueryResult(error=f"{node} did not answer.")
+
+
+class Backlog:
+    """The work that is still pending.
+
+    The file may count that in `[expect.pending]`. Otherwise it is any queue or table that has grown, although it
+    normally returns to its old size.
+    """
+
+    def __init__(self, queries: Queries, *, is_declared: bool) -> None:
+        self._queries = queries
+        self._is_declared = is_declared
+        self._usual_sizes: dict[str, int] = {}
+        self._logs: set[str] = set()  # Queues that keep their items when all work is done.
+
+    async def reset(self, logs: Collection[str] = ()) -> None:
+        """Stop waiting for what is pending now. `logs` have kept their new items, although all work was done."""
+        self._logs.update(() if self._is_declared else logs)
+        self._usual_sizes = await self._queue_sizes()
+
+    async def learn_logs(self) -> None:
+        """Reset, at a time when all work is done. So a queue that has grown since the last reset holds results."""
+        earlier_sizes = self._usual_sizes
+        await self.reset()
+        if not self._is_declared:
+            self._logs.update(name for name, size in self._usual_sizes.items() if size > earlier_sizes.get(name, 0))
+
+    async def read(self, grown_tables: Mapping[str, float] | None = None) -> dict[str, float]:
+        """Return the pending work by name. `grown_tables` have more rows than the requests alone explain."""
+        backlog: dict[str, float] = {}
+        for name, size in (await self._queue_sizes()).items():
+            usual_size = self._usual_sizes[name] = min(size, self._usual_sizes.get(name, 0))
+            if size > usual_size:
+                backlog[name] = size - usual_size
+        if grown_tables and not self._is_declared:
+            backlog |= grown_tables
+        return {name: size for name, size in backlog.items() if name not in self._logs}
+
+    async def _queue_sizes(self) -> dict[str, int]:
+        """Return the size of each queue. One that cannot be read counts as pending."""
+        if self._is_declared:
+            reading = await self._queries.read()
+            return {reading.error: 1} if reading.error else reading.pending
+        sizes: dict[str, int] = {}
+        for service in self._queries.services_that_answer("backlog"):
+            result = await self._queries.run(BacklogQuery(), service)
+            sizes |= {service: 1} if result.error else msgspec.json.decode(result.document, type=dict[str, int])
+        return sizes
 
 
 def _why_not_one_number(result: QueryResult) -> str:

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.runtimes.delays import Stall
 from chaosctl.runner.runtimes.runtime import Timer
 from chaosctl.support.units import NS_PER_MS
 
@@ -21,6 +22,12 @@ class RunClock:
     def call_at(self, time_ns: int, action: Callable[[], object]) -> Timer:
         """Schedule `action`, and return a timer with a `cancel` method."""
         return self._runtime.call_at(time_ns + self._journal.zero_ns, action)
+
+    def stalls(self) -> list[Stall]:
+        """Return the times so far at which the machine has kept a process from running."""
+        return [
+            Stall(start_ns - self._journal.zero_ns, length_ns) for start_ns, length_ns in self._runtime.peek_stalls()
+        ]
 
     async def sleep_until(self, time_ns: int) -> None:
         await self._runtime.sleep_until(time_ns + self._journal.zero_ns)

@@ -79,11 +79,15 @@ class Outcome:
     traces: list[Trace] = field(default_factory=list)
     """Those of new IDs, and of earlier ones that have lost an effect."""
     stopped_before: str = ""
+    """The label of the first usual write that has not happened."""
     excused_tables: set[str] = field(default_factory=set)
     doubt: str = ""
     """Why missing work may still come."""
     was_late: bool = False
     """Whether work was missing after half of the silence for which a search waits."""
+
+    def __post_init__(self) -> None:
+        self._expect = self.sampler.application.experiment.expect
 
     @property
     def is_sent_twice(self) -> bool:
@@ -97,6 +101,18 @@ class Outcome:
         is_refused_in_turn = all(each.way == self.way and each.success_count < 2 for each in self.references())
         return self.way != "once" and is_refused_in_turn and all(answer.is_success for answer in self.answers)
 
+    @property
+    def has_usual_answers(self) -> bool:
+        """Whether the requests have also got these answers without a fault, in one order or the other."""
+        target = self.target
+        statuses = [answer.status for answer in self.answers]
+        if self.way == "once":
+            return statuses == [target.status]
+        usual = [sample.answers for sample in target.samples.get(self.way, [])]
+        if self.way == "together" and target.partner:
+            usual += [sample.answers[::-1] for sample in target.partner.samples["together"]]
+        return any(statuses == [answer.status for answer in answers] for answers in usual)
+
     # What is allowed.
 
     def references(self) -> list[Reference]:
@@ -108,7 +124,7 @@ class Outcome:
         if self.way == "twice" and target.is_idempotent:
             return [once]
 
-        racers = [target, target.partner] if self.way == "together" and target.partner else [target]
+        racers = target.racers(self.way)
         references = [Reference(racer, self.way, "One after the other") for racer in racers]
         # A request that has failed may have left the other one alone.
         for racer, other_answer in zip([racers[0], racers[-1]], reversed(self.answers), strict=False):
@@ -116,9 +132,16 @@ class Outcome:
                 references.append(Reference(racer, "once", "If one of the two fails"))
         return references
 
-    def differences(self) -> tuple[Reference, list[Difference]]:
+    def differences(self) -> list[Difference]:
+        """Return how the changes differ from the closest reference."""
+        _reference, found = self._compare()
+        return found
+
+    def _compare(self) -> tuple[Reference, list[Difference]]:
         """Return the reference that the changes are closest to, and how they differ from it."""
-        measures = {each for each in self.sampler.measures(self.target)[0] if each.subject not in self.excused_tables}
+        measures = {
+            each for each in self.sampler.measures(self.target).compared if each.subject not in self.excused_tables
+        }
         if self.way == "once":
             measures = {each for each in measures if each.kind == "calls" or not RETRY_COLUMN.search(each.detail)}
         references = self.references()
@@ -135,7 +158,7 @@ class Outcome:
 
         A worker that repeats all earlier jobs at each start is not excused: it adds more each time.
         """
-        for difference in self.differences()[1]:
+        for difference in self.differences():
             measure, found, expected = difference
             is_in_table = measure.kind in ("rows", "amount")
             if is_in_table and difference.is_surplus and float(found) - float(expected) == restart.get(measure):
@@ -143,7 +166,7 @@ class Outcome:
 
     def _without_allowed_duplicates(self, found: list[Difference]) -> list[Difference]:
         """Leave out the duplicates that an effect with `times = "at-least-once"` allows, and what comes with them."""
-        effects = self.sampler.application.experiment.expect.effects
+        effects = self._expect.effects
         surplus = [each.measure for each in found if each.is_surplus and each.measure.kind == "effect"]
         if surplus and all(effects[measure.subject].times == "at-least-once" for measure in surplus):
             return [each for each in found if not each.is_surplus and each.measure.kind != "values"]
@@ -179,31 +202,36 @@ class Outcome:
             self.was_late |= not is_final and now_ns - changed_ns >= self._search_patience_ns() // 2
             self.doubt = sampler.watcher.error or ("" if is_final else self._why_work_may_come(backlog))
             patience_ns = self._patience_ns(is_final=is_final, has_backlog=bool(backlog))
-            stalled_ns = lost_to_delays_ns(
-                sampler.application.machine_stalls(), changed_ns, now_ns, MIN_DELAY_SHARE * patience_ns
-            )
-            max_overtime_ns = timeout_ns if self.is_patient else patience_ns
-            is_over = now_ns - changed_ns >= patience_ns + min(stalled_ns, max_overtime_ns)
+            stalled_ns = lost_to_delays_ns(clock.stalls(), changed_ns, now_ns, MIN_DELAY_SHARE * patience_ns)
+            overtime_ns = min(stalled_ns, timeout_ns if self.is_patient else patience_ns)
+            is_over = now_ns - changed_ns >= patience_ns + overtime_ns
             if not self.doubt and (is_over or (symptom is None and not backlog)):
                 break
             if now_ns - start_ns >= max(timeout_ns, 0 if self.doubt else 2 * patience_ns):
                 break
             await clock.sleep(AFTERMATH_NS // 2)
         if backlog and not self.doubt:
-            await sampler.watcher.forget_backlog(logs=backlog if symptom is None and not self.is_patient else ())
+            # If all is right without that work, a search need not wait for these queues again.
+            await sampler.backlog.reset(logs=backlog if symptom is None and not self.is_patient else ())
         return [UnservedOperation("The application", "a request completely", self.doubt)] if self.doubt else []
 
     async def _backlog(self) -> dict[str, float]:
         sampler = self.sampler
-        if not (self.target.is_async or sampler.application.experiment.expect.pending or self.way == "once"):
+        if not (self.target.is_async or self._expect.pending or self.way == "once"):
             return {}
-        usual_tables = {measure.subject for measures in sampler.measures(self.target) for measure in measures}
-        return await sampler.watcher.backlog(self.changes, usual_tables)
+        compared, unstable = sampler.measures(self.target)
+        usual_tables = {measure.subject for measure in compared | unstable}
+        grown_tables = {
+            measure.subject: float(count)
+            for measure, count in self.changes.items()
+            if measure.kind == "rows" and float(count) > 0 and measure.subject not in usual_tables
+        }
+        return await sampler.backlog.read(grown_tables)
 
     def _patience_ns(self, *, is_final: bool, has_backlog: bool) -> int:
         """Return for how long nothing must have changed before the outcome counts."""
         sampler = self.sampler
-        expect = sampler.application.experiment.expect
+        expect = self._expect
         settle_ns = sampler.application.settle_ns
         if is_final and has_backlog:  # It may repeat something.
             return sampler.application.timeout_ns if expect.pending else settle_ns
@@ -219,7 +247,7 @@ class Outcome:
     def _why_work_may_come(self, backlog: dict[str, float]) -> str:
         """Return the sign that missing work is only late, or "" if there is none."""
         sampler = self.sampler
-        expect = sampler.application.experiment.expect
+        expect = self._expect
         if expect.deadline and self.is_patient:
             return ""
         if backlog:
@@ -230,7 +258,7 @@ class Outcome:
         databases = sampler.application.queries.services_that_answer("tables")  # A queue may have a table's name.
         polls = [kind.label for kind in sampler.client.background_kinds if kind.dest in databases]
         polled = {word for label in polls for word in re.findall(r"\w+", label)}
-        for difference in self.differences()[1]:
+        for difference in self.differences():
             if difference.measure.kind in ("amount", "values") and difference.measure.subject in polled:
                 return f"a program polls {difference.measure.subject}"
         return next((f"chaosctl cannot see what is pending in {name}" for name in self._opaque_services()), "")
@@ -263,6 +291,16 @@ class Outcome:
             return replace(symptom, kind="half done")
         return replace(symptom, stopped_before=self.stopped_before)
 
+    def remark(self) -> str:
+        """Return what is odd about the trial without being wrong, or ""."""
+        if self.sampler.watcher.has_repeated_call():
+            return "a stub got the same call again, with the same idempotency key"
+        if self.way != "once" and any(answer.is_error for answer in self.answers):
+            return "a race ends with a server error, but the data is right"
+        if self.way == "twice" and self.has_extra_success:
+            return "sent twice at once, it succeeds twice, and otherwise only once; but the data is right"
+        return ""
+
     def _broken_contract(self) -> Symptom | None:
         earlier = [trace for trace in self.traces if trace.id in self.complete_ids]
         if earlier:
@@ -272,7 +310,7 @@ class Outcome:
         return None if self.is_sent_twice else symptom_in(self.traces, self.sampler.application.contracts)
 
     def _wrong_changes(self) -> Symptom | None:
-        reference, found = self.differences()
+        reference, found = self._compare()
         if not found:
             return None
         first, *others = (difference.describe(reference.wording) for difference in found)

@@ -8,7 +8,7 @@ Only what is the same in all samples is compared. What the idle application chan
 """
 
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable
 from contextlib import ExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -21,6 +21,7 @@ from chaosctl.analysis.history.effects import Trace
 from chaosctl.faults.network.labelled import LabelledMessage, common_label
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.changes import ChangeWatcher
+from chaosctl.runner.application.queries import Backlog
 from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.trials.client import QUIET_NS, MessageKind, TrialClient
 from chaosctl.runner.trials.walk import Diverged, Sample, Scenario, Target, Walk, Way
@@ -52,20 +53,28 @@ PAUSE_FACTOR = 1.5
 class Setting(NamedTuple):
     """New copies of a scenario, each with the requests of the target's step, of which nothing has been sent."""
 
-    walks: list[tuple[Walk, list[Request]]]
+    walks: list[Walk]
     requests: list[Request]
     """The target, and the second request if there is one."""
 
     async def finish(self) -> list[str] | None:
         """Let the scenarios go on. Return the last output of one that fails by itself, or None."""
-        for walk, requests in self.walks:
+        for walk in self.walks:
             try:
-                has_passed = await walk.finish(requests)
+                has_passed = await walk.finish()
             except Diverged:
                 has_passed = False
             if not has_passed and walk.copy and not walk.has_met_error and not walk.copy.has_given_up:
                 return walk.copy.last_output()
         return None
+
+
+class Measures(NamedTuple):
+    """What the samples of a target show it to change."""
+
+    compared: set[Measure]
+    unstable: set[Measure]
+    """Those that differ even without a fault, or that the idle application changes too."""
 
 
 @dataclass
@@ -76,7 +85,6 @@ class Sampler:
     watcher: ChangeWatcher
     client: TrialClient
     nursery: trio.Nursery
-    scenarios: list[Scenario] = field(default_factory=list)
     background_measures: set[Measure] = field(default_factory=set)
     patience_ns: int = MIN_PATIENCE_NS
     """The silence after which work in the background is over. It is longer than the interval of any poll."""
@@ -84,6 +92,7 @@ class Sampler:
     def __post_init__(self) -> None:
         self._clock = self.client.clock
         experiment = self.application.experiment
+        self.backlog = Backlog(self.application.queries, is_declared=bool(experiment.expect.pending))
         self.scenarios = [Scenario(operation) for operation in experiment.system.operations()]
         if experiment.workload.scenario:
             self.scenarios.append(Scenario(None))
@@ -104,13 +113,10 @@ class Sampler:
             walks = []
             for _ in range(2 if way == "two-users" else 1):
                 walk = stack.enter_context(closing(self.start_walk(target.scenario)))
-                walks.append((walk, await walk.go_to(target, work_timeout_ns=work_timeout_ns)))
-            requests = [step[target.position] for _, step in walks]
-            if way == "twice":
-                requests *= 2
-            elif way == "together" and target.partner:
-                requests.append(walks[0][1][target.partner.position])
-            yield Setting(walks, requests)
+                await walk.go_to(target, work_timeout_ns=work_timeout_ns)
+                walks.append(walk)
+            requests = [walk.requests[racer.position] for walk in walks for racer in target.racers(way)]
+            yield Setting(walks, requests * 2 if way == "twice" else requests)
 
     # The warm-up.
 
@@ -120,18 +126,14 @@ class Sampler:
         for scenario in self.scenarios:
             await self._run_whole(scenario, is_first=True)
         await self._watch_idle(since_ns)
-        await self.watcher.learn_backlog()
+        await self.backlog.reset()
         for _ in range(SAMPLE_COUNT):
             for scenario in self.scenarios:
                 await self._run_whole(scenario, is_first=False)
-        await self.watcher.learn_backlog()
+        await self.backlog.learn_logs()
 
         for scenario in self.scenarios:
-            label_counts: Counter[str] = Counter()
-            for target in scenario.targets():
-                label_counts[target.label] += 1
-                number = label_counts[target.label]
-                target.name = target.label if number == 1 else f"{target.label} #{number}"
+            _name_targets(scenario.targets())
             for step in scenario.steps:
                 _choose_racers(step)
 
@@ -141,17 +143,7 @@ class Sampler:
         with closing(self.start_walk(scenario)) as walk:
             try:
                 while requests := await walk.next_step():
-                    found = [
-                        Target(scenario, each.name, len(steps), at, each.is_idempotent)
-                        for at, each in enumerate(requests)
-                    ]
-                    steps.append(found)
-                    known = scenario.steps[len(steps) - 1] if len(steps) <= len(scenario.steps) else []
-                    for position, request in enumerate(requests):
-                        if is_first or not _has_same_labels(known, found):
-                            await walk.pass_on(request, None)
-                        else:
-                            await self._sample_in_passing(known[position], request)
+                    steps.append(await self._pass_step(walk, scenario, len(steps), requests))
             except Diverged as error:
                 assert walk.copy, "only a command can hang"
                 raise walk.copy.hang_error(str(error)) from None
@@ -159,9 +151,22 @@ class Sampler:
         if is_first:
             scenario.steps = steps
 
+    async def _pass_step(self, walk: Walk, scenario: Scenario, number: int, requests: list[Request]) -> list[Target]:
+        """Send the requests of a step, and return them as targets. Take samples if the first run had the same step."""
+        found = [Target(scenario, each.name, number, at, each.is_idempotent) for at, each in enumerate(requests)]
+        known = scenario.step(number)
+        if _match_labels(known, found):
+            for target, request in zip(known, requests, strict=True):
+                await self._sample_in_passing(target, request)
+        else:
+            for request in requests:
+                await walk.pass_on(request, None)
+        return found
+
     async def _sample_in_passing(self, target: Target, request: Request) -> None:
+        """Take one more usual sample, and update what the samples say about the target's work."""
         target.usual.append(await self._send_in_turn(target, [request], is_usual=True))
-        self._learn_labels(target.usual)
+        self.client.learn_labels(target.usual[0].messages, target.usual[-1].messages)
         commits = [self._commits_in(each) for each in target.usual]
         target.commits = [kind for kind in commits[0] if all(kind in others for others in commits)]
         target.work = [kind for kind in target.commits if self._is_visible(kind)]
@@ -171,10 +176,10 @@ class Sampler:
 
     def _is_visible(self, kind: MessageKind) -> bool:
         """Return whether a commit may change something that trials compare, and not only a queue or a cache."""
-        queries = self.application.queries
-        return bool(self.application.experiment.expect.effects) or set(kind[:2]).isdisjoint(
-            queries.services_that_answer("backlog")
-        )
+        if self.application.experiment.expect.effects:
+            return True
+        queues = self.application.queries.services_that_answer("backlog")
+        return kind.source not in queues and kind.dest not in queues
 
     def _duration_ns(self, target: Target, sample: Sample) -> int:
         """Return the time from a request to its answer, or to the end of its work."""
@@ -203,39 +208,31 @@ class Sampler:
 
         self.background_measures = measures
         self.client.background_kinds = set(map(self.client.kind_of, idle_messages))
+        longest_pause_ns = max(self._work_pause_ns(work_since_ns), self._poll_pause_ns(idle_messages))
+        self.patience_ns = max(MIN_PATIENCE_NS, round(PAUSE_FACTOR * longest_pause_ns))
+
+    def _work_pause_ns(self, since_ns: int) -> int:
+        """Return the longest silence in the work that went on after the last answer to a client."""
+        activity = self.client.activity_since(since_ns)
+        answered_ns = max(message.time_ns for message in activity if not message.connection)  # Clients have none.
+        late_work_ns = [message.time_ns for message in activity if message.time_ns > answered_ns]
+        return max((end - start for start, end in pairwise([answered_ns, *late_work_ns])), default=0)
+
+    def _poll_pause_ns(self, idle_messages: list[LabelledMessage]) -> int:
+        """Return the interval of the slowest poll, up to `IDLE_NS`. One that was seen only once counts as that slow."""
         polls: defaultdict[MessageKind, list[LabelledMessage]] = defaultdict(list)
         for message in idle_messages:
             polls[self.client.kind_of(message)].append(message)
-        poll_pauses = [min(_longest_pause_ns(each) or IDLE_NS, IDLE_NS) for each in polls.values()]
-        work = [message for message in self.client.activity_since(work_since_ns) if message.connection]
-        answered_ns = max(
-            message.time_ns for message in self.client.activity_since(work_since_ns) if not message.connection
-        )
-        late_work = [message.time_ns for message in work if message.time_ns > answered_ns]
-        work_pause = max((end - start for start, end in pairwise([answered_ns, *late_work])), default=0)
-        self.patience_ns = max(MIN_PATIENCE_NS, round(PAUSE_FACTOR * max([work_pause, *poll_pauses])))
-
-    def _learn_labels(self, samples: Sequence[Sample]) -> None:
-        """Find the labels that have another word in each request, such as a key that is named after a random slug."""
-        first, last = (
-            {self.client.kind_of(message) for message in sample.messages} for sample in (samples[0], samples[-1])
-        )
-        for old in sorted(first - last - self.client.background_kinds):
-            for new in sorted(last - first - self.client.background_kinds):
-                pattern = common_label(old.label, new.label) if old[:2] == new[:2] else None
-                if pattern and pattern not in self.client.label_patterns:
-                    self.client.label_patterns.append(pattern)
+        return min(IDLE_NS, max((_longest_pause_ns(poll) or IDLE_NS for poll in polls.values()), default=0))
 
     def _commits_in(self, sample: Sample) -> list[MessageKind]:
-        commits = [message for message in sample.messages if message.commits and not self.client.is_background(message)]
+        commits = [message for message in self.client.without_background(sample.messages) if message.commits]
         return list(dict.fromkeys(map(self.client.kind_of, commits)))
 
     def _works_in_background(self, target: Target, sample: Sample) -> bool:
         """Return whether some work comes after the answer, or from a program that nobody has called."""
         client = self.client
-        activity = [
-            (message, client.kind_of(message)) for message in sample.messages if not client.is_background(message)
-        ]
+        activity = [(message, client.kind_of(message)) for message in client.without_background(sample.messages)]
         called = {
             kind.dest for message, kind in activity if not message.is_answer and not client.is_server(kind.source)
         }
@@ -292,15 +289,11 @@ class Sampler:
             sent_ns = self._clock.now_ns()
             answers.append(await self.client.send(request, replica))
             request.respond(answers[-1].response)
-            is_known = is_usual and bool(target.usual)
-            if is_known:
-                await self._clock.wait_while(
-                    lambda: bool(self.client.missing_since(sent_ns, target.work)),  # noqa: B023 - used at once.
-                    timeout_ns=self.client.wait_limit_ns,
-                )
+            if is_usual and target.usual:  # An earlier sample has shown what to wait for.
+                await self.client.wait_for_messages(sent_ns, target.work)
                 await self.client.wait_for_quiet(self.quiet_ns(target))
             else:
-                is_patient = is_usual or target.is_async or (target.partner and target.partner.is_async)
+                is_patient = is_usual or any(racer.is_async for racer in target.racers("together"))
                 await self.client.wait_for_quiet(self.patience_ns if is_patient else QUIET_NS)
             await self._wait_for_declared_work(known_ids)
 
@@ -316,7 +309,7 @@ class Sampler:
         deadline_ns = self._clock.now_ns() + self.application.timeout_ns
         while self._clock.now_ns() < deadline_ns:
             await self.application.refresh()
-            is_pending = self.application.experiment.expect.pending and await self.watcher.backlog({}, ())
+            is_pending = self.application.experiment.expect.pending and await self.backlog.read()
             if not is_pending and not any(trace.is_incomplete for trace in self.new_traces(known_ids)):
                 return
             await self._clock.sleep(AFTERMATH_NS)
@@ -340,36 +333,43 @@ class Sampler:
         """Return the silence after which the work of a target is over, once all its usual writes have happened."""
         if not target.is_async:
             return QUIET_NS
-        activities = (
-            [each for each in sample.messages if not self.client.is_background(each)] for sample in target.usual
-        )
+        activities = (self.client.without_background(sample.messages) for sample in target.usual)
         return max(AFTERMATH_NS, round(PAUSE_FACTOR * max(map(_longest_pause_ns, activities))))
 
-    def measures(self, target: Target) -> tuple[set[Measure], set[Measure]]:
-        """Return what a target and its partner change: the measures that are compared, and the others."""
+    def measures(self, target: Target) -> Measures:
+        """Return what a target and its partner change."""
         if self.alternative_outcomes(target):
-            return set(), set()
+            return Measures(set(), set())
         seen: set[Measure] = set()
         unstable = set(self.background_measures)
-        for racer in filter(None, (target, target.partner)):
+        for racer in target.racers("together"):
             for way, samples in racer.samples.items():
-                for sample in samples:
-                    # A value that only a second request changes, such as a signed session, mostly depends on the time.
-                    seen.update(each for each in sample.changes if way == "once" or each.kind != "values")
-                    first = samples[0].changes
-                    unstable |= {
-                        each for each in {*first, *sample.changes} if first.get(each) != sample.changes.get(each)
-                    }
-        return seen - unstable, seen & unstable
+                changed = {measure for sample in samples for measure in sample.changes}
+                # A value that only a second request changes, such as a signed session, mostly depends on the time.
+                seen.update(measure for measure in changed if way == "once" or measure.kind != "values")
+                unstable.update(measure for measure in changed if _varies(measure, samples))
+        return Measures(compared=seen - unstable, unstable=seen & unstable)
+
+
+def _varies(measure: Measure, samples: list[Sample]) -> bool:
+    return len({sample.changes.get(measure) for sample in samples}) > 1
 
 
 def _longest_pause_ns(messages: Iterable[LabelledMessage]) -> int:
     return max((later.time_ns - earlier.time_ns for earlier, later in pairwise(messages)), default=0)
 
 
+def _name_targets(targets: list[Target]) -> None:
+    label_counts: Counter[str] = Counter()
+    for target in targets:
+        label_counts[target.label] += 1
+        number = label_counts[target.label]
+        target.name = target.label if number == 1 else f"{target.label} #{number}"
+
+
 def _choose_racers(step: list[Target]) -> None:
     """Choose the two requests of a step that race: the last that succeeds and the first that does not, if any."""
-    successes = [target.usual[-1].answers[0].is_success for target in step]
+    successes = [target.usual_answer.is_success for target in step]
     position = max(0, successes.index(False) - 1) if False in successes else 0
     first = step[position]
     first.samples["once"] = list(first.usual)
@@ -379,7 +379,7 @@ def _choose_racers(step: list[Target]) -> None:
         first.is_async = second.is_async = first.is_async or second.is_async
 
 
-def _has_same_labels(known: list[Target], found: list[Target]) -> bool:
+def _match_labels(known: list[Target], found: list[Target]) -> bool:
     """Return whether two runs have the same step. Words that differ between them become `*` in the known labels."""
     labels = [common_label(old.label, new.label) for old, new in zip(known, found, strict=False)]
     if len(known) != len(found) or None in labels:
@@ -397,6 +397,6 @@ def _require_usable(walk: Walk, steps: list[list[Target]], known_steps: list[lis
     if not steps:
         advice = "It must send POST, PUT, PATCH or DELETE to $BASE_URL, which is {url} in its arguments"
         raise walk.copy.error("sends no request that writes", advice)
-    if not is_first and (len(steps) != len(known_steps) or not all(map(_has_same_labels, known_steps, steps))):
+    if not is_first and (len(steps) != len(known_steps) or not all(map(_match_labels, known_steps, steps))):
         advice = "Only GET requests may vary. Create shared data in `setup`"
         raise walk.copy.error("sends other requests when it runs again", advice)

@@ -70,6 +70,15 @@ class Target:
         """Its answer without a fault."""
         return self.samples["once"][-1].answers[0].status
 
+    @property
+    def usual_answer(self) -> Answer:
+        """Its answer in a whole run of the scenario. Unlike for `status`, a partner may have come before it."""
+        return self.usual[-1].answers[0]
+
+    def racers(self, way: Way) -> list["Target"]:
+        """Return the different targets that are sent in this way."""
+        return [self, self.partner] if way == "together" and self.partner else [self]
+
 
 @dataclass(eq=False)
 class Scenario:
@@ -78,6 +87,10 @@ class Scenario:
     operation: str | None
     steps: list[list[Target]] = field(default_factory=list)
     """Empty until its first run has ended."""
+
+    def step(self, number: int) -> list[Target]:
+        """Return the targets of a step, counted from 0. There are none beyond the known steps."""
+        return self.steps[number] if number < len(self.steps) else []
 
     def targets(self) -> list[Target]:
         return [target for step in self.steps for target in step]
@@ -104,6 +117,8 @@ class Walk:
         self.has_met_error = False
         """Whether a request that was passed on has got a server error, or no answer."""
         self.step_count = 0
+        self.requests: list[Request] = []
+        """Those of the step at which `go_to` has stopped."""
         self._scenario = scenario
         self._client = client
         self._hang_ns = hang_ns
@@ -114,37 +129,29 @@ class Walk:
         if self.copy:
             self.copy.close()
 
-    async def go_to(self, target: Target, *, work_timeout_ns: int = 0) -> list[Request]:
-        """Pass on all that comes before a target and its partner, and return the requests of their step.
+    async def go_to(self, target: Target, *, work_timeout_ns: int = 0) -> None:
+        """Pass on all that comes before a target and its partner, and keep their step in `requests`.
 
         Raises Diverged at an unusual answer. With `work_timeout_ns`, it also does so if work takes longer than that.
         """
-        first_position = min(target.position, target.partner.position if target.partner else target.position)
-        while True:
-            requests = await self.next_step()
-            step = self._scenario.steps[self.step_count - 1] if requests else []
-            labels_fit = all(
-                has_label(request.name, known.label) for request, known in zip(requests, step, strict=False)
-            )
-            if not requests or len(requests) != len(step) or not labels_fit:
+        first_position = min(racer.position for racer in target.racers("together"))
+        for step in self._scenario.steps[: target.step + 1]:
+            self.requests = await self.next_step()
+            if not _fit(self.requests, step):
                 raise Diverged(f"the scenario did not get as far as {target.name}")
-            is_reached = target in step
-            for request, earlier in list(zip(requests, step, strict=True))[: first_position if is_reached else None]:
-                answer = await self.pass_on(request, earlier, work_timeout_ns=work_timeout_ns)
-                if answer.status != earlier.usual[-1].answers[0].status:
+            for earlier in step[:first_position] if target in step else step:
+                answer = await self.pass_on(self.requests[earlier.position], earlier, work_timeout_ns=work_timeout_ns)
+                if answer.status != earlier.usual_answer.status:
                     raise Diverged(f"{earlier.name} got {answer.status}", is_refusal=answer.row.refused)
-            if is_reached:
-                return requests
 
-    async def finish(self, requests: list[Request]) -> bool:
-        """Pass on these requests unless they have a response, and all that follow. Return whether the copy passes."""
-        while requests:
-            steps = self._scenario.steps
-            step = steps[self.step_count - 1] if self.step_count <= len(steps) else []
-            for position, request in enumerate(requests):
+    async def finish(self) -> bool:
+        """Pass on the `requests` that have no response yet, and all that follow. Return whether the copy passes."""
+        while self.requests:
+            step = self._scenario.step(self.step_count - 1)
+            for position, request in enumerate(self.requests):
                 if not request.is_answered:
                     await self.pass_on(request, step[position] if position < len(step) else None)
-            requests = await self.next_step()
+            self.requests = await self.next_step()
         return self.copy is None or self.copy.exit_status == 0
 
     async def pass_on(
@@ -155,11 +162,8 @@ class Walk:
         since_ns = client.clock.now_ns()
         answer = await client.send(request, replica)
         self.has_met_error |= answer.is_error
-        if target and target.is_async and answer.status == target.usual[-1].answers[0].status:
-            await client.clock.wait_while(
-                lambda: bool(client.missing_since(since_ns, target.work)),
-                timeout_ns=work_timeout_ns or client.wait_limit_ns,
-            )
+        if target and target.is_async and answer.status == target.usual_answer.status:
+            await client.wait_for_messages(since_ns, target.work, work_timeout_ns)
             if work_timeout_ns and (missing := client.missing_since(since_ns, target.work)):
                 raise Diverged(f"{target.name} did not cause {missing[0]}", is_late_work=True)
         request.respond(answer.response)
@@ -192,12 +196,11 @@ class Walk:
                 raise Diverged(f"it sent no request for {self._hang_ns / NS_PER_S:g} s, and did not end")
             return []
 
-        steps = self._scenario.steps
-        expected = steps[self.step_count] if self.step_count < len(steps) else []
+        expected = self._scenario.step(self.step_count)
         is_expected = any(has_label(copy.requests[0].name, target.label) for target in expected)
         if is_expected and not copy.requests[0].is_safe:
             await clock.wait_while(lambda: len(copy.requests) < len(expected), timeout_ns=self._client.wait_limit_ns)
-        elif is_expected or not steps:
+        elif is_expected or not self._scenario.steps:
             await self._wait_until_idle(copy)
 
         requests = list(copy.requests)
@@ -220,3 +223,8 @@ class Walk:
             return clock.now_ns() - busy_ns < TOGETHER_NS
 
         await clock.wait_while(may_send_more, timeout_ns=MAX_TOGETHER_NS)
+
+
+def _fit(requests: list[Request], step: list[Target]) -> bool:
+    """Return whether these are the requests that the scenario usually sends in a step."""
+    return len(requests) == len(step) and all(has_label(requests[each.position].name, each.label) for each in step)
