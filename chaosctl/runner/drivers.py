@@ -15,7 +15,7 @@ from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable
 from chaosctl.experiment.service import transport_of
 from chaosctl.experiment.service_defaults import default_plan_for
 from chaosctl.experiment.toml.dump import as_written
-from chaosctl.faults.node_faults import Pause
+from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.cluster.members import Members
@@ -95,18 +95,7 @@ class Steps(msgspec.Struct):
         """Run all faults, and record those that were not tried."""
         experiment = self.experiment
         names = fault_names(experiment.faults)
-        # The faults that this experiment would get if its file listed none.
-        default_faults = default_plan_for(
-            as_written(experiment.system),
-            transport_of(experiment),
-            experiment.workload.timeout,
-            experiment.expect.promises,
-            experiment.duration,
-        )
-        is_default_plan = names == [fault["name"] for fault in default_faults.faults]
-        if is_default_plan:
-            for name, why in default_faults.left_out.items():
-                self._record_not_tried(name, why)
+        is_default_plan = self._recognize_default_plan(names)
         may_skip_faults = is_default_plan and not experiment.is_application
 
         planned_ns = 0  # Run time without the recoveries, which is what `at` refers to.
@@ -132,9 +121,28 @@ class Steps(msgspec.Struct):
                 return
         await self._race_then_wait(to_ns(experiment.duration) - planned_ns)
 
+    def _recognize_default_plan(self, names: list[str]) -> bool:
+        """Return whether these are the faults of the default plan. If so, record those that it has left out.
+
+        Loading has written that plan into the experiment as ordinary faults, so we can only make it again and compare.
+        """
+        experiment = self.experiment
+        plan = default_plan_for(
+            as_written(experiment.system),
+            transport_of(experiment),
+            experiment.workload.timeout,
+            experiment.expect.promises,
+            experiment.duration,
+        )
+        if names != [fault["name"] for fault in plan.faults]:
+            return False
+        for name, why in plan.left_out.items():
+            self._record_not_tried(name, why)
+        return True
+
     def _replace_useless_power_cut(self, name: str, fault: FaultTable) -> FaultTable:
         """Return the fault, or a plain crash in place of a power cut that cannot lose any data."""
-        if getattr(fault, "disk", None) != POWER_CUT:
+        if not isinstance(fault, Crash) or fault.disk != POWER_CUT:
             return fault
         if self.why_no_power_cut:
             self._record_not_tried(name, self.why_no_power_cut)
@@ -158,8 +166,8 @@ class Steps(msgspec.Struct):
         workload = self.workload
         if workload.held_back:
             workload.is_holding = True
-            await self.recovery.finish_earlier_operations()
-            await self.recovery.finish_probes(HOLD_NS)
+            await self.clients.finish_earlier_operations()
+            await self.clients.finish_probes(HOLD_NS)
 
         if fault.kind == "crash" and fault.when is None:
             await self._write_just_before_crash()
@@ -194,7 +202,7 @@ class Steps(msgspec.Struct):
         for _ in range(max(round_count, 1 if self.experiment.workload.scenario else 0)):
             if planned.active_count:
                 self._send_probes(self.workload.last_writes(PARALLEL_PROBES, self.recovery.random), self.workload.nodes)
-                await self.recovery.finish_probes()
+                await self.clients.finish_probes()
 
     async def _write_just_before_crash(self) -> None:
         """Send some writes, and return as soon as half of them have ended.
@@ -218,7 +226,7 @@ class Steps(msgspec.Struct):
             node_count = random.choice((1, len(workload.nodes)))
             nodes = random.sample(workload.nodes, node_count)
             self._send_probes(workload.race(PARALLEL_PROBES, random), nodes)
-            await self.recovery.finish_probes(POLL_NS)
+            await self.clients.finish_probes(POLL_NS)
         await self.clock.sleep_until(start_ns + length_ns)
 
     async def _warm_up(self) -> None:

@@ -93,7 +93,7 @@ class Health:
     def __init__(self, workload: Workload, *, every_node_serves: bool) -> None:
         self.routes: defaultdict[Route, RouteState] = defaultdict(RouteState)
         self.is_probing = False
-        """`Recovery` sets this while it sends probes."""
+        """The `Prober` sets this while it sends probes."""
         self.last_fault_ns: int | None = None
         """When a fault last began or ended."""
         self._workload = workload
@@ -188,13 +188,16 @@ class Health:
         has_followers = any(peer.failed_before_faults and not peer.served_before_faults for peer in peers)
         return self._leader_instead_of(route) if has_followers and not self._every_node_serves else None
 
-    def describe_failure(self, route: Route) -> UnservedOperation | None:
-        """Return how a route fails; None if nothing was seen to fail."""
-        state = self.routes[route]
-        outcome = state.failure
-        if outcome is None and self.must_succeed_again(route):
-            outcome = self._successes_of(route).last_refusal
-        return None if outcome is None else self._describe(route, outcome)
+    def describe_failures(self, routes: list[Route]) -> list[UnservedOperation]:
+        """Return how these routes fail, without those on which nothing was seen to fail."""
+        failures = []
+        for route in sorted(routes):
+            outcome = self.routes[route].failure
+            if outcome is None and self.must_succeed_again(route):
+                outcome = self._successes_of(route).last_refusal
+            if outcome is not None:
+                failures.append(self._describe(route, outcome))
+        return failures
 
     def describe_failing_key(self, route: Route, key: Key) -> UnservedOperation:
         return replace(self._describe(route, self._key_failures[route, key]), key=str(key))

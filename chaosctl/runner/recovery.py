@@ -106,6 +106,12 @@ class Recovery:
     programs: list[list[str]] = field(default_factory=list)
     """The nodes that chaosctl restarts if the system does not recover, one group after the other."""
     has_timed_out: bool = False
+    """Whether an outage was examined already. A driver clears this if the next one deserves that too."""
+
+    def __post_init__(self) -> None:
+        make_prober = partial(Prober, self.health, self.clients, self.workload, self.clock, self.random)
+        self._under_load = make_prober(finish_round=self.clients.finish_probes)
+        self._after_load = make_prober(finish_round=self.clients.finish_all)
 
     # How long to wait, and what to record.
 
@@ -188,13 +194,13 @@ class Recovery:
 
     async def _wait_under_load(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait for answers, read the data back, then wait until everything works."""
-        await self.finish_earlier_operations()
+        await self.clients.finish_earlier_operations()
         await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
         if self.members.has_lost_node:
             return []  # A node has exited for good. `wait` sees that too, and returns False.
 
         deadline_ns = self.clock.now_ns() + timeout_ns
-        if unserved := await self._probe(self._silent_routes, timeout_ns, self.finish_probes, may_write=True):
+        if unserved := await self._under_load.probe_routes(self._silent_routes, timeout_ns):
             return unserved
 
         # Reading back also releases the locks. A delayed request may take a lock again afterwards, and that lock would
@@ -202,10 +208,9 @@ class Recovery:
         while True:
             await self._read_back(deadline_ns)
             self.workload.is_holding = False
-            unproven = self.health.unproven_routes
-            unserved = await self._probe(unproven, READ_BACK_INTERVAL_NS, self.finish_probes, may_write=True)
+            unserved = await self._under_load.probe_routes(self.health.unproven_routes, READ_BACK_INTERVAL_NS)
             if not unserved or self.clock.now_ns() >= deadline_ns:
-                return unserved or await self._probe_keys(timeout_ns, self.finish_probes)
+                return unserved or await self._under_load.probe_keys(timeout_ns)
 
     def _silent_routes(self) -> list[Route]:
         """Return the routes that lack answers, even refusals. Those of `Workload.held_back` must wait."""
@@ -220,25 +225,15 @@ class Recovery:
             await self.clock.wait_while(
                 lambda: self.clients.pending_probes >= PARALLEL_PROBES and self.clock.now_ns() < deadline_ns
             )
-        await self.finish_probes()
-
-    async def finish_probes(self, pause_ns: int = 0) -> None:
-        """Pause, then wait until the probes have ended, whatever the workload sends."""
-        await self.clock.sleep(pause_ns)
-        await self.clock.wait_while(lambda: self.clients.pending_probes > 0)
-
-    async def finish_earlier_operations(self) -> None:
-        """Wait until all operations that are pending now have ended. Newer ones do not prolong the wait."""
-        now_ns = self.clock.now_ns()
-        await self.clock.wait_while(lambda: self.clients.has_pending_since(now_ns))
+        await self.clients.finish_probes()
 
     # After the workload has stopped. Each public method is a `Wait`.
 
     async def wait_for_all(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait until the system serves everything again. The probes change its data."""
         return (
-            await self._probe(self.health.unproven_routes, timeout_ns, self._finish_all, may_write=True)
-            or await self._probe_keys(timeout_ns, self._finish_all)
+            await self._after_load.probe_routes(self.health.unproven_routes, timeout_ns)
+            or await self._after_load.probe_keys(timeout_ns)
             or await self._wait_for_steady_nodes(timeout_ns)
         )
 
@@ -259,7 +254,7 @@ class Recovery:
             reads = (route for route in self.health.unproven_routes() if route.kind in self.workload.idempotent)
             return [route for route in reads if self.health.routes[route].failure]
 
-        return await self._probe(failing_reads, timeout_ns, self._finish_all, may_write=False)
+        return await self._after_load.probe_routes(failing_reads, timeout_ns, may_write=False)
 
     async def read_finally(self, timeout_ns: int) -> list[UnservedOperation]:
         """Send the final reads, and repeat those that get no answer.
@@ -272,7 +267,7 @@ class Recovery:
         while pending:
             answers_before = self.clients.tally.final_answers
             self.clients.send_final_reads([self._redirect_to_leader(read) for read in pending])
-            await self._finish_all(next(pauses))
+            await self.clients.finish_all(next(pauses))
             pending = self.clients.final_reads.unanswered
             if self.clients.tally.final_answers > answers_before:
                 deadline_ns = self.clock.now_ns() + timeout_ns
@@ -285,26 +280,35 @@ class Recovery:
     def _describe_unanswered(self, final_reads: list[Invocation]) -> list[UnservedOperation]:
         """Return how these reads fail. Leave out operations on locks, which a healthy system may refuse for ever."""
         routes = sorted({self._route_of(read) for read in final_reads if read.f not in self.workload.exclusive})
-        if failures := self._describe_failures(routes):
+        if failures := self.health.describe_failures(routes):
             return failures
         # `Health` counts a refusal as an answer, so it knows of no failure. But the data is still unread.
         return [UnservedOperation(route.node, route.kind, "refused", is_final=True) for route in routes]
 
-    async def _finish_all(self, pause_ns: int) -> None:
-        """Pause, then wait until all operations have ended. Their timeouts bound the wait."""
-        await self.clock.sleep(pause_ns)
-        await self.clock.wait_while(lambda: not self.clients.is_idle)
+    def _route_of(self, invocation: Invocation) -> Route:
+        return Route(invocation.node or "", self.workload.kind_of(invocation))
 
-    # Probing.
+    def _redirect_to_leader(self, read: Invocation) -> Invocation:
+        """Return the read addressed to the leader, if its own node is a follower that rejects it."""
+        leader = self.health.leader_to_ask(self._route_of(read))
+        return replace(read, node=leader or read.node)
 
-    async def _probe(
-        self,
-        find_pending: Callable[[], list[Route]],
-        timeout_ns: int,
-        finish_round: Callable[[int], Awaitable[None]],
-        *,
-        may_write: bool,
-    ) -> list[UnservedOperation]:
+    def _fails_permanently(self, read: Invocation) -> bool:
+        return self.health.routes[self._route_of(read)].error_name in PERMANENT_ERRORS
+
+
+@dataclass
+class Prober:
+    """Sends rounds of probes. `finish_round` takes the pause of the backoff, and then waits for the outcomes."""
+
+    health: Health
+    clients: Clients
+    workload: Workload
+    clock: RunClock
+    random: Random
+    finish_round: Callable[[int], Awaitable[None]]
+
+    async def probe_routes(self, find_pending: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool = True) -> list[UnservedOperation]:
         """Send rounds of probes until no route is pending or the time is over. Return how the rest fail."""
         deadline_ns = self.clock.now_ns() + timeout_ns
         pauses = _backoff()
@@ -320,14 +324,12 @@ class Recovery:
                 routes = routes[:1]
             for route in routes:
                 self._send_probe(route, may_write=may_write)
-            await finish_round(next(pauses))
+            await self.finish_round(next(pauses))
             pending = find_pending()
         self.health.is_probing = False
-        return self._describe_failures(pending)
+        return self.health.describe_failures(pending)
 
-    async def _probe_keys(
-        self, timeout_ns: int, finish_round: Callable[[int], Awaitable[None]]
-    ) -> list[UnservedOperation]:
+    async def probe_keys(self, timeout_ns: int) -> list[UnservedOperation]:
         """Probe the keys whose last operation failed, until they work. Each that does starts the timeout again."""
         pauses = _backoff()
         fewest = math.inf
@@ -344,7 +346,7 @@ class Recovery:
                     self.clients.send_probe(probe, route.node)
                 else:
                     self.health.give_up_key(route, key)
-            await finish_round(next(pauses))
+            await self.finish_round(next(pauses))
         self.health.is_probing = False
         return [self.health.describe_failing_key(route, key) for route, key in keys]
 
@@ -366,21 +368,6 @@ class Recovery:
                 return
             # The workload expects an outcome for each operation that it produces, so tell it that this one failed.
             self.workload.observe(probe, Outcome("fail", error=[NOT_SENT]))
-
-    def _route_of(self, invocation: Invocation) -> Route:
-        return Route(invocation.node or "", self.workload.kind_of(invocation))
-
-    def _redirect_to_leader(self, read: Invocation) -> Invocation:
-        """Return the read addressed to the leader, if its own node is a follower that rejects it."""
-        leader = self.health.leader_to_ask(self._route_of(read))
-        return replace(read, node=leader or read.node)
-
-    def _fails_permanently(self, read: Invocation) -> bool:
-        return self.health.routes[self._route_of(read)].error_name in PERMANENT_ERRORS
-
-    def _describe_failures(self, routes: list[Route]) -> list[UnservedOperation]:
-        failures = [self.health.describe_failure(route) for route in sorted(routes)]
-        return [failure for failure in failures if failure is not None]
 
 
 def _backoff() -> Iterator[int]:

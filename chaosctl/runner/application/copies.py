@@ -64,7 +64,9 @@ class Copies:
     hang_ns: int
     running_count: int = 0
     _usual_requests: Counter[str] = field(default_factory=Counter)
+    """The requests, by name, that every copy of the warm-up has sent."""
     _usual_refusals: set[int] = field(default_factory=set)
+    """The statuses 4xx that the warm-up has seen."""
     _max_length_s: float = float("inf")
 
     def join_load(self) -> None:
@@ -196,8 +198,10 @@ class Copies:
 
 def _why_failed(copy: Copy, course: _Course) -> str:
     """Return why a copy has failed, or "" if it has passed. A server error counts even if the scenario ignores it."""
-    if course.errors or course.hang:
-        return course.errors[0] if course.errors else course.hang
+    if course.errors:
+        return course.errors[0]
+    if course.hang:
+        return course.hang
     if copy.exit_status:
         return ": ".join([f"it ended with status {copy.exit_status}", *copy.last_output()[-1:]])
     return ""

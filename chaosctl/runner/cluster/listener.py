@@ -122,7 +122,7 @@ class NodeListener:
         self._journal.record(event)
         self._members.saw_event(event)
         self._schedule.saw_event(event)
-        if self._script.waiting:
+        if self._script.waiting:  # Rarely true, and this is a hot path.
             self._script.saw_event(event)
 
     def _on_point(self, node: str, report: PointReport) -> None:

@@ -8,6 +8,7 @@ The file also chooses the deployment:
     neither               ServiceDeployment       the same
 """
 
+from chaosctl.faults.node_faults import Crash
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -88,7 +89,7 @@ def _mount_disks(experiment: Experiment, data_folders: list[Path]) -> Iterator[s
     Raises MissingRequirement if this machine cannot. A stepwise run can skip the power cut, so it gets the reason
     instead.
     """
-    if not any(getattr(fault, "disk", None) == POWER_CUT for fault in experiment.faults):
+    if not any(isinstance(fault, Crash) and fault.disk == POWER_CUT for fault in experiment.faults):
         yield ""
         return
 

@@ -170,9 +170,20 @@ class Clients:
         is_delegate_busy = self.delegate is not None and self.delegate.running_count > 0
         return not self.final_reads.unsent and not self._pool.pending() and not is_delegate_busy
 
-    def has_pending_since(self, time_ns: int) -> bool:
-        """Return whether an operation that was sent by then is still under way."""
-        return any(pending.sent_ns <= time_ns for pending in self._pool.pending())
+    async def finish_probes(self, pause_ns: int = 0) -> None:
+        """Pause, then wait until the probes have ended, whatever the workload sends."""
+        await self._clock.sleep(pause_ns)
+        await self._clock.wait_while(lambda: self.pending_probes > 0)
+
+    async def finish_all(self, pause_ns: int) -> None:
+        """Pause, then wait until all operations have ended. Their timeouts bound the wait."""
+        await self._clock.sleep(pause_ns)
+        await self._clock.wait_while(lambda: not self.is_idle)
+
+    async def finish_earlier_operations(self) -> None:
+        """Wait until all operations that are pending now have ended. Newer ones do not prolong the wait."""
+        now_ns = self._clock.now_ns()
+        await self._clock.wait_while(lambda: any(pending.sent_ns <= now_ns for pending in self._pool.pending()))
 
     # Called by the router, which carries all messages.
 
@@ -193,11 +204,9 @@ class Clients:
             self._last_reply_ns[pending.node] = self._clock.now_ns()
             self._silent_nodes.discard(pending.node)
 
-        if outcome.type == "fail" and self._may_redirect(pending, reply):
-            is_redirected = self._try_redirect(pending, reply)
-            if is_redirected:
-                return True
-        self._complete(pending, outcome, pending.overhead_ns)
+        is_redirected = outcome.type == "fail" and self._try_redirect(pending, reply)
+        if not is_redirected:
+            self._complete(pending, outcome, pending.overhead_ns)
         return True
 
     def adapter_received(self, client_id: str) -> None:
@@ -253,7 +262,7 @@ class Clients:
         """End the operations that were sent to a node while it was down."""
         for pending in self._pending_at(node):
             if pending.found_node_down:
-                self._end_undelivered(pending)
+                self._end_unanswered(pending, "connection-refused")
 
     # Generating the load.
 
@@ -401,16 +410,14 @@ class Clients:
 
     # Asking another node after a refusal, with `retry = "elsewhere"`.
 
-    def _may_redirect(self, pending: PendingOperation, refusal: Body) -> bool:
-        """Return whether a refused operation may go to another node, as a write may after a follower refused it."""
-        return (
-            self._settings.options.get("retry") == "elsewhere"
-            and pending.invocation.node is None
-            and refusal.get("code") == ErrorCode.TEMPORARILY_UNAVAILABLE
-        )
-
     def _try_redirect(self, pending: PendingOperation, refusal: Body) -> bool:
-        """Send an operation to the leader that the refusal names, or to the next node. False if no time is left."""
+        """Send an operation that a follower has refused to the leader that it names, or else to the next node.
+
+        Return False if the operation must fail instead.
+        """
+        may_go_elsewhere = self._settings.options.get("retry") == "elsewhere" and pending.invocation.node is None
+        if not may_go_elsewhere or refusal.get("code") != ErrorCode.TEMPORARILY_UNAVAILABLE:
+            return False
         leader = refusal.get("leader")
         if leader in self._nodes and leader != pending.node:
             pending.node = leader
@@ -449,12 +456,9 @@ class Clients:
     def _end_unanswered(self, pending: PendingOperation, error: str) -> None:
         """End an operation that got no answer. It has failed for certain only if no running node received it."""
         if pending.found_node_down:
-            self._end_undelivered(pending)
+            self._complete(pending, Outcome("fail", error=["connection-refused"]))
         else:
             self._complete(pending, outcome_without_reply(self._workload, pending.invocation, error))
-
-    def _end_undelivered(self, pending: PendingOperation) -> None:
-        self._complete(pending, Outcome("fail", error=["connection-refused"]))
 
     def _complete(self, pending: PendingOperation, outcome: Outcome, overhead_ns: int = 0) -> None:
         """Record the end of an operation, schedule a retry if the workload wants one, and reuse the client."""
