@@ -8,6 +8,7 @@ The file also chooses the deployment:
     neither               ServiceDeployment       the same
 """
 
+from chaosctl.analysis.history.files.folder import LATEST_LINK
 from chaosctl.faults.node_faults import Crash
 import os
 from collections.abc import Iterator
@@ -52,10 +53,21 @@ def install_services(
     data_folders = {node: data_directory(run_folder, node) for node in experiment.system.node_names()}
     with (
         _mount_disks(experiment, list(data_folders.values())) as why_not,
-        _make_carrier(experiment, system_class, seed, data_folders) as carrier,
+        _make_carrier(experiment, system_class, seed, run_folder) as carrier,
     ):
         write_instructions(experiment, carrier, data_folders)
         yield partial(_deployment_class(experiment), carrier=carrier, why_no_power_cut=why_not)
+
+
+def results_folders_around(run_folder: Path) -> list[Path]:
+    """Return the folders of results that contain a run, innermost first.
+
+    A run is in RESULTS/EXPERIMENT/, beside the link to the latest one. If it belongs to a comparison or to another
+    run, its RESULTS is inside that one's folder, which has such a link beside it too.
+    """
+    experiment_folder, *outer_folders = run_folder.resolve().parents
+    linking_folders = [folder for folder in outer_folders if (folder / LATEST_LINK).is_symlink()]
+    return [folder.parent for folder in (experiment_folder, *linking_folders)]
 
 
 def _deployment_class(experiment: Experiment) -> type[ServiceDeployment]:
@@ -65,7 +77,7 @@ def _deployment_class(experiment: Experiment) -> type[ServiceDeployment]:
 
 
 def _make_carrier(
-    experiment: Experiment, system_class: type[System], seed: int, data_folders: dict[str, Path]
+    experiment: Experiment, system_class: type[System], seed: int, run_folder: Path
 ) -> TcpProxy | PacketNetwork:
     """Return what passes the traffic between the nodes, as the services' `network` says."""
     system = experiment.system
@@ -73,8 +85,7 @@ def _make_carrier(
     ports = port_numbers(system)
     if system.compose:
         # The project's folder may have the results in it, and a container may get a copy of that folder.
-        results_folders = [folder for folder in data_folders[nodes[0]].resolve().parents if folder.name == "results"]
-        return ContainerProxy(system, ports, Containers(system, results_folders))
+        return ContainerProxy(system, ports, Containers(system, results_folders_around(run_folder)))
     if transport_of(experiment) == "packets":
         return PacketNetwork(nodes, ports, experiment.network, seed)
     # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.

@@ -1,0 +1,15 @@
+"""The copy of a project that a container gets leaves out the results, wherever `--results` puts them."""
+
+from chaosctl.analysis.history.files.folder import create_run_folder
+from chaosctl.runner.subjects.service_setup import results_folders_around
+
+STARTED = "2026-07-01T12:00:00Z"
+
+
+def test_results_are_found_by_their_layout_and_not_by_their_name(tmp_path):
+    results = tmp_path.resolve() / "results" / "project" / "other"
+    run = create_run_folder(results, "shop", 1, STARTED)
+    control_run = create_run_folder(run / "without-faults", "shop", 1, STARTED)
+
+    assert results_folders_around(run) == [results]
+    assert results_folders_around(control_run) == [run / "without-faults", results]
