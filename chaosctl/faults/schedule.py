@@ -94,6 +94,12 @@ class Schedule:
             self._armed.remove(planned)
             planned.why_not_started = _why_not_fired(planned)
 
+    def end_hold(self, planned: PlannedFault) -> None:
+        """End a fault whose `hold` has let its message go. No timer can know that time."""
+        for occurrence in list(self._active.values()):
+            if occurrence.planned is planned:
+                self._end(occurrence)
+
     def is_busy(self) -> bool:
         """Return whether a fault is active or waits for its target."""
         return bool(self._active or self._without_target)
@@ -289,7 +295,7 @@ class Schedule:
             if occurrence.until.point is not None:
                 self._arm_to_report(occurrence.until.point)
         end_ns = self._end_time_ns(occurrence)
-        if end_ns is not None:
+        if end_ns is not None and occurrence.planned.hold is None:
             self._control.call_at(end_ns, partial(self._end, occurrence))
 
     def _end(self, occurrence: _ScheduledOccurrence) -> None:

@@ -7,9 +7,11 @@ describes a message as (source, destination) or (source, destination, type). The
 from typing import Any
 
 import pytest
+import trio
 
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
-from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
+from tests.faults.fake_run import WORKLOAD_END_S, FakeRun, load_table
 
 LATENCY_NS = NS_PER_MS  # Of each link in a FakeRun.
 LOSS = {"kind": "loss"}
@@ -150,3 +152,15 @@ def test_reordering_delays_by_at_least_half_a_window() -> None:
     delayed = [time for time in times if time > LATENCY_NS]
     assert 30 < len(delayed) < 70
     assert 10 * NS_PER_MS + LATENCY_NS <= min(delayed) < max(delayed) <= 20 * NS_PER_MS + LATENCY_NS
+
+
+def test_a_race_is_logged_for_as_long_as_it_holds_its_message() -> None:
+    run = FakeRun()
+    run.control.has_labels = True
+    planned = run.schedule.add(load_table("delay", race="twice", when={"message": "COMMIT"}))
+    planned.hold = trio.Event().wait
+
+    run.at(1).schedule.saw_labelled(LabelledMessage(id=1, time_ns=NS_PER_S, source="n1", dest="n2", label="COMMIT"))
+    run.at(3).schedule.end_hold(planned)
+
+    assert run.history() == [(1, "applied"), (3, "healed")]

@@ -97,6 +97,7 @@ class Injection:
                 await self._wait_for_second(answers, held_ns)
             released_ns = self._clock.now_ns()
             is_released.set()
+            self._schedule.end_hold(self.planned)
         await self._clock.wait_while(self._schedule.is_busy)
         self._outcome.answers = [answers[position] for position in sorted(answers)]
         return _messages_of_second(answers.get(SECOND), self._client.activity_since(held_ns), released_ns)
