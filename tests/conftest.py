@@ -59,7 +59,9 @@ verdict = "pass"
 """A minimal experiment that passes."""
 
 
-GROUPS = {"cli": "commands", "search": "commands", "backends": "servers", "services": "servers"}
+GROUPS = {"cli": "commands", "search": "commands"} | dict.fromkeys(
+    ("backends", "services", "application", "trials"), "servers"
+)
 """The xdist group for the process tests of each folder, under `make conformance`."""
 
 LANES = {"processes": 3, "servers": 3}

@@ -13,8 +13,8 @@ import pytest
 
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
-from tests.services.test_application import EXAMPLES, with_program
-from tests.services.test_explore_application import CHAOSCTL, explore, run_chaosctl
+from tests.runner.application.test_application import EXAMPLES, with_program
+from tests.runner.trials.test_explore_application import CHAOSCTL, explore, run_chaosctl
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 TICKETS = EXAMPLES / "tickets"
 
 NOTES = with_program(
-    "planted_notes.py",
+    Path(__file__).with_name("planted_notes.py"),
     """name = "notes"
 settle = "1s"
 workload.scenario = [PROGRAM, "scenario", "{url}", "{id}"]

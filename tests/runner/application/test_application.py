@@ -22,11 +22,11 @@ from tests.conftest import ends_as, fails_given_time
 pytestmark = pytest.mark.processes
 
 HERE = Path(__file__).parent
-EXAMPLES = HERE.parents[1] / "examples"
+EXAMPLES = HERE.parents[2] / "examples"
 
 
 def with_program(file, experiment):
-    """Return an experiment in which the word PROGRAM has become the command of a program beside this file."""
+    """Return an experiment in which the word PROGRAM has become the command of a program, by default one here."""
     return experiment.replace("PROGRAM", f'"python3", "{HERE / file}"')
 
 
