@@ -187,8 +187,10 @@ class WorkloadPreflight(Preflight):
             self._written_values.append(self.workload.request(invocation)[field])
         if self._http_requests:
             shape = self._expected_shape(invocation.f)
-            expected = Expectation(shape, self._written_values, must_find_value_of) if shape else {}
-            invocation = replace(invocation, extra={"preflight": msgspec.to_builtins(expected)})
+            expected = (
+                msgspec.to_builtins(Expectation(shape, self._written_values, must_find_value_of)) if shape else {}
+            )
+            invocation = replace(invocation, extra={"preflight": expected})
         row = await self.clients.complete(invocation)
         self._last_node = row.node
         if _is_unsupported(row):

@@ -308,7 +308,9 @@ class Prober:
     random: Random
     finish_round: Callable[[int], Awaitable[None]]
 
-    async def probe_routes(self, find_pending: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool = True) -> list[UnservedOperation]:
+    async def probe_routes(
+        self, find_pending: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool = True
+    ) -> list[UnservedOperation]:
         """Send rounds of probes until no route is pending or the time is over. Return how the rest fail."""
         deadline_ns = self.clock.now_ns() + timeout_ns
         pauses = _backoff()

@@ -8,16 +8,16 @@ The file also chooses the deployment:
     neither               ServiceDeployment       the same
 """
 
-from chaosctl.analysis.history.files.folder import LATEST_LINK
-from chaosctl.faults.node_faults import Crash
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
+from chaosctl.analysis.history.files.folder import LATEST_LINK
 from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.experiment.service import transport_of
+from chaosctl.faults.node_faults import Crash
 from chaosctl.runner.cluster.launch import NodeProgram, data_directory
 from chaosctl.runner.subjects.deployment import Deploy
 from chaosctl.runner.subjects.own_requests_deployment import OwnRequestsDeployment, TrialDeployment
