@@ -65,8 +65,8 @@ def reference() -> str:
     lines = [INTRODUCTION]
     for title, table in TABLES.items():
         lines += [f"### {title}", "", *_prose(table), ""]
-        keys = [(f"`{key}`", default, text) for key, default, text in _own_keys(table)]
-        lines += _table(("key", "default", "meaning"), keys)
+        key_rows = [(f"`{key}`", default, text) for key, default, text in _own_keys(table)]
+        lines += _table(("key", "default", "meaning"), key_rows)
     lines += [
         "### Latency",
         "",

@@ -93,6 +93,12 @@ class Schedule:
         if planned in self._armed:
             planned.why_not_started = self._armed.pop(planned).why_not_fired()
 
+    def end_hold(self, planned: PlannedFault) -> None:
+        """End a fault whose `hold` has let its message go. No timer can know that time."""
+        for occurrence in list(self._active.values()):
+            if occurrence.planned is planned:
+                self._end(occurrence)
+
     def is_busy(self) -> bool:
         """Return whether a fault is active or waits for its target."""
         return bool(self._active or self._without_target)
@@ -286,7 +292,7 @@ class Schedule:
             if occurrence.until.point is not None:
                 occurrence.until.point.arm_to_report(self._control)
         end_ns = occurrence.end_time_ns(self._control.now_ns())
-        if end_ns is not None:
+        if end_ns is not None and occurrence.planned.hold is None:
             self._control.call_at(end_ns, partial(self._end, occurrence))
 
     def _end(self, occurrence: ScheduledOccurrence) -> None:

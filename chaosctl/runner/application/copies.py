@@ -64,12 +64,21 @@ class Copies:
     hang_ns: int
     running_count: int = 0
     _usual_requests: Counter[str] = field(default_factory=Counter)
+    """The requests, by name, that every copy of the warm-up has sent."""
     _usual_refusals: set[int] = field(default_factory=set)
+    """The statuses 4xx that the warm-up has seen."""
     _max_length_s: float = float("inf")
 
-    def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
+    def join_load(self) -> None:
+        """Have the clients hand over each `SCENARIO`. From now on, `health` hears of whole copies."""
+        self.clients.on_outcome.remove(self.health.saw_outcome)
+        self.clients.on_outcome.append(self._saw_outcome)
+        self.clients.delegate = self
+
+    def _saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
         """Tell `health` about the operations of the file. A request of a scenario cannot be probed by itself."""
-        if "file" not in (invocation.extra or ()):
+        is_from_scenario = "file" in (invocation.extra or ())  # See `Relay.send`.
+        if not is_from_scenario:
             self.health.saw_outcome(invocation, node, sent_ns, row)
 
     async def warm_up(self, nodes: tuple[str, ...]) -> None:
@@ -189,8 +198,10 @@ class Copies:
 
 def _why_failed(copy: Copy, course: _Course) -> str:
     """Return why a copy has failed, or "" if it has passed. A server error counts even if the scenario ignores it."""
-    if course.errors or course.hang:
-        return course.errors[0] if course.errors else course.hang
+    if course.errors:
+        return course.errors[0]
+    if course.hang:
+        return course.hang
     if copy.exit_status:
         return ": ".join([f"it ended with status {copy.exit_status}", *copy.last_output()[-1:]])
     return ""

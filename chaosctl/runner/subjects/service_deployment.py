@@ -12,7 +12,7 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.drivers import Driver, Steps
-from chaosctl.runner.preflight import Preflight
+from chaosctl.runner.preflight import Preflight, WorkloadPreflight
 from chaosctl.runner.subjects.deployment import Deployment, Parts
 from chaosctl.runner.trials.driver import Search
 from chaosctl.services.adapter.instructions import once_node
@@ -35,11 +35,11 @@ class ServiceDeployment(Deployment):
         self._carrier = carrier
         self._why_no_power_cut = why_no_power_cut
         assert isinstance(parts.router, AdapterRouter), "the subject has chosen it"
-        self._router = parts.router
+        self.router = parts.router
         self._servers = [parts.members.by_name[node] for node in parts.experiment.system.servers()]
         parts.members.may_restart = self._is_no_server_starting
         if parts.experiment.is_application:
-            self._router.label_with(Traffic(parts.experiment.system, parts.journal, self._router.new_message_id))
+            self.router.label_with(Traffic(parts.experiment.system, parts.journal, self.router.new_message_id))
 
     def _is_no_server_starting(self) -> bool:
         """Many programs exit at once without their server. Restarting them again and again would take its CPU."""
@@ -49,12 +49,12 @@ class ServiceDeployment(Deployment):
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
         report = self.parts.journal.beyond_network_faults
         runtime.on_signal = self._carrier.repeat_signal
-        await self._carrier.carry(Run(self._router.network, runtime, runtime.root_pids, report, self._router.labeller))
+        await self._carrier.carry(Run(self.router.network, runtime, runtime.root_pids, report, self.router.labeller))
 
-    async def _prepare_start(self, ready_nodes: list[str]) -> None:
+    async def prepare_start(self, ready_nodes: list[str]) -> None:
         await self._carrier.prepare_start(ready_nodes)
 
-    async def _start_group(self, nodes: list[str]) -> None:
+    async def start_group(self, nodes: list[str]) -> None:
         """Begin with the node that runs the `once` programs. Wait for containers that rely on their `restart`."""
         clock = self.parts.clock
         failed = self.parts.members.start_failures
@@ -70,22 +70,25 @@ class ServiceDeployment(Deployment):
             for node in self.parts.placement.get(name, ())
             if service.container and service.container.restarts
         }
-        await super()._start_group(nodes)
+        await super().start_group(nodes)
 
         def may_still_start(node: str) -> bool:
             return node in deadlines_ns and clock.now_ns() < deadlines_ns[node]
 
         await clock.wait_while(lambda: bool(failed) and all(map(may_still_start, failed)))
 
-    def _can_go_on(self) -> bool:
+    def can_go_on(self) -> bool:
         """Require every node: a service that does not start is an error in the file, and no finding."""
-        return super()._can_go_on() and not self.parts.members.start_failures
+        return super().can_go_on() and not self.parts.members.start_failures
 
     async def preflight(self) -> None:
-        """Try each operation of the workload, and compare its result."""
+        await self.make_preflight().run()
+
+    def make_preflight(self) -> Preflight:
+        """Return the preflight that knows where the results of operations are."""
         parts = self.parts
         random = random_stream(parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
-        await Preflight(parts.experiment.system, parts.workload, parts.clients, parts.clock).run(random)
+        return WorkloadPreflight(parts.experiment.system, parts.workload, parts.clients, random)
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
         """Return `Steps` for a stepwise file."""
@@ -112,7 +115,7 @@ class ServiceDeployment(Deployment):
 
     async def wait_for_writes(self) -> None:
         """Also report the servers that no program has used, and clean up a service that outlives the run."""
-        self._report_unused_servers()
+        self.report_unused_servers()
 
         services = self.parts.experiment.system.services.values()
         tally = self.parts.clients.tally
@@ -123,9 +126,10 @@ class ServiceDeployment(Deployment):
             # messages in it. The final reads release those locks and drain those messages.
             await self.recovery.read_finally(timeout_ns=0)
 
-    def _report_unused_servers(self) -> None:
+    def report_unused_servers(self) -> None:
+        """Record each server to which no program has connected, so that its faults cannot count as survived."""
         system = self.parts.experiment.system
         for name in system.servers():
-            if name not in self._router.network.connected_nodes and name not in system.left_out_nodes():
+            if name not in self.router.network.connected_nodes and name not in system.left_out_nodes():
                 why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
                 self.parts.journal.beyond_network_faults(name, why)

@@ -1,24 +1,26 @@
 """Prepares this machine for services, before the first node starts: their disks, their network and their adapters.
 
-The file also chooses the deployment and its driver:
+The file also chooses the deployment:
 
     the file has          deployment              driver
-    neither of these      ServiceDeployment       Timed
-    stepwise              ServiceDeployment       Steps
-    requests of its own   OwnRequestsDeployment   Trials if it has trials, and otherwise as above
+    trials                TrialDeployment         Trials
+    requests of its own   OwnRequestsDeployment   Steps if it is stepwise, and otherwise Timed
+    neither               ServiceDeployment       the same
 """
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
+from chaosctl.analysis.history.files.folder import LATEST_LINK
 from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.experiment.services.connections import transport_of
-from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.faults.node_faults import Crash
+from chaosctl.runner.cluster.launch import NodeProgram, data_directory
 from chaosctl.runner.subjects.deployment import Deploy
-from chaosctl.runner.subjects.own_requests_deployment import OwnRequestsDeployment
+from chaosctl.runner.subjects.own_requests_deployment import OwnRequestsDeployment, TrialDeployment
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
 from chaosctl.services.adapter.adapter import adapter_command
 from chaosctl.services.adapter.instructions import port_numbers, write_instructions
@@ -38,29 +40,44 @@ def adapter_program() -> NodeProgram:
         queues_early_messages=False,
         start_goal="it was ready",
         explains_its_exit=True,
-        has_detached_children=True,
-        pauses_only_children=True,
+        tests_its_children=True,
         cut_power=cut_power,
     )
 
 
 @contextmanager
 def install_services(
-    experiment: Experiment, system_class: type[System], data_directory: Callable[[str], str], seed: int
+    experiment: Experiment, system_class: type[System], run_folder: Path, seed: int
 ) -> Iterator[Deploy]:
     """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
-    data_folders = {node: Path(data_directory(node)) for node in experiment.system.node_names()}
-    deployment_class = OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
+    data_folders = {node: data_directory(run_folder, node) for node in experiment.system.node_names()}
     with (
         _mount_disks(experiment, list(data_folders.values())) as why_not,
-        _make_carrier(experiment, system_class, seed, data_folders) as carrier,
+        _make_carrier(experiment, system_class, seed, run_folder) as carrier,
     ):
         write_instructions(experiment, carrier, data_folders)
-        yield partial(deployment_class, carrier=carrier, why_no_power_cut=why_not)
+        yield partial(_deployment_class(experiment), carrier=carrier, why_no_power_cut=why_not)
+
+
+def results_folders_around(run_folder: Path) -> list[Path]:
+    """Return the folders of results that contain a run, innermost first.
+
+    A run is in RESULTS/EXPERIMENT/, beside the link to the latest one. If it belongs to a comparison or to another
+    run, its RESULTS is inside that one's folder, which has such a link beside it too.
+    """
+    experiment_folder, *outer_folders = run_folder.resolve().parents
+    linking_folders = [folder for folder in outer_folders if (folder / LATEST_LINK).is_symlink()]
+    return [folder.parent for folder in (experiment_folder, *linking_folders)]
+
+
+def _deployment_class(experiment: Experiment) -> type[ServiceDeployment]:
+    if experiment.has_trials:
+        return TrialDeployment
+    return OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
 
 
 def _make_carrier(
-    experiment: Experiment, system_class: type[System], seed: int, data_folders: dict[str, Path]
+    experiment: Experiment, system_class: type[System], seed: int, run_folder: Path
 ) -> TcpProxy | PacketNetwork | ContainerProxy:
     """Return what passes the traffic between the nodes, as the services' `network` says."""
     system = experiment.system
@@ -68,8 +85,7 @@ def _make_carrier(
     ports = port_numbers(system)
     if system.compose:
         # The project's folder may have the results in it, and a container may get a copy of that folder.
-        results_folders = [folder for folder in data_folders[nodes[0]].resolve().parents if folder.name == "results"]
-        return ContainerProxy(system, ports, Containers(system, results_folders))
+        return ContainerProxy(system, ports, Containers(system, results_folders_around(run_folder)))
     if transport_of(experiment) == "packets":
         return PacketNetwork(nodes, ports, experiment.network, seed)
     # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
@@ -84,7 +100,7 @@ def _mount_disks(experiment: Experiment, data_folders: list[Path]) -> Iterator[s
     Raises MissingRequirement if this machine cannot. A stepwise run can skip the power cut, so it gets the reason
     instead.
     """
-    if not any(getattr(fault, "disk", None) == POWER_CUT for fault in experiment.faults):
+    if not any(isinstance(fault, Crash) and fault.disk == POWER_CUT for fault in experiment.faults):
         yield ""
         return
 

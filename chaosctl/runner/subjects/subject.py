@@ -4,7 +4,6 @@ A `Subject` is what is known before a run, and its `Deployment` acts during one.
 defaults suit a program of which chaosctl knows nothing, so a kind of subject overrides only what it knows better.
 """
 
-from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -74,10 +73,10 @@ class Subject:
 
     def make_workload(self, workload_class: type[Workload]) -> Workload:
         """Return a new workload with the options of the file."""
-        options = self._inherited_options(workload_class) | self.experiment.workload.options
+        options = self.inherited_options(workload_class) | self.experiment.workload.options
         return workload_class(workload_class.Options(**options), self.serving_nodes, self.placement)
 
-    def _inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
+    def inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
         """Return the options that a workload takes from the subject, such as the number of accounts."""
         return {}
 
@@ -89,10 +88,10 @@ class Subject:
     def check_names(self) -> tuple[str, ...]:
         """The checks of a run without duplicates: those that the file names, and those that it gets anyway."""
         expect = self.experiment.expect
-        return tuple(dict.fromkeys(self._with_own_checks([*expect.checks, *expect.violates])))
+        return tuple(dict.fromkeys(self.with_own_checks([*expect.checks, *expect.violates])))
 
-    def _with_own_checks(self, names: list[str]) -> list[str]:
-        """Add the checks that need no mention. A file that expects nothing gets none."""
+    def with_own_checks(self, names: list[str]) -> list[str]:
+        """Return the checks that a file names, with those that need no mention. One that expects nothing gets none."""
         return [*names, "answers", "progress"] if names or self.experiment.expect.thresholds else []
 
     def message_types(self) -> list[str]:
@@ -130,7 +129,7 @@ class Subject:
         """Return what each node runs on real processes."""
         raise NotImplementedError
 
-    def install(self, data_directory: Callable[[str], str], seed: int) -> AbstractContextManager[Deploy]:
+    def install(self, run_folder: Path, seed: int) -> AbstractContextManager[Deploy]:
         """Set up what real processes need before the first starts. The context gives the function that deploys."""
         return nullcontext(self.deployment_class)
 
