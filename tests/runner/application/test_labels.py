@@ -137,7 +137,8 @@ def test_the_log_has_labels_but_no_bodies(aimed_run):
     between_services = [row for row in aimed_run.sent.values() if row.connection]
     assert {row.type for row in between_services if not row.is_answer} == {"POST /reserve", "POST /pay"}
     assert not any(row.body for row in between_services)
-    assert not list(untested_notes(aimed_run.recording))
+    # The crash may close a connection that the proxy has not accepted yet, so that its sender is unknown.
+    assert [note for note in untested_notes(aimed_run.recording) if "hung up" not in note] == []
 
 
 @pytest.mark.parametrize(("fault", "nth"), [("second", 2), ("fourth", 4)])
