@@ -125,7 +125,7 @@ QUORUM_REGISTER = (
                 """
                 timestamp, value = self.choose_copy(round_)
                 if isinstance(round_.request, Read) and {seen for seen, _ in round_.answers.values()} == {timestamp}:
-                    del self.rounds[number]
+                    del self.rounds[round_.number]
                     await self.answer(round_, value)
                     return
                 """,
