@@ -70,13 +70,16 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     start_timeout_ns: int
     """Extra time for a service to become ready."""
 
-    def make_launch(self, node: str, incarnation: int, armed: list[ArmedPoint], loss: DiskLoss) -> Launch:
+    def make_launch(
+        self, node: str, incarnation: int, armed: list[ArmedPoint], loss: DiskLoss, *, was_up: bool
+    ) -> Launch:
         """Return the runtime's instructions for one incarnation, in which faults wait at the `armed` points."""
         settings = msgspec.structs.replace(
             self.settings,
             directory=str(data_directory(self.run_folder, node)) if self.run_folder else "",
             database=self.databases.get(node, ""),
             incarnation=incarnation,
+            was_up=was_up,
             armed=armed,
             lose_tail=loss.last_syncs,
         )

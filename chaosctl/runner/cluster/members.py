@@ -70,6 +70,8 @@ class Member(msgspec.Struct):
     incarnation: int = -1
     """Counts from 0; -1 before the first start."""
     state: Literal["down", "starting", "up"] = "down"
+    was_up: bool = False
+    """Whether any incarnation has been up."""
     is_exiting: bool = False
     """A fault has killed or terminated the process, but its exit has not been reported yet."""
     is_paused: bool = False
@@ -231,7 +233,7 @@ class Members:
             Started, node=name, incarnation=incarnation, wiped=loss.is_wiped, lost_syncs=loss.last_syncs
         )
         armed = [replace(point, seen=member.points_seen.get(point.name, 0)) for point in member.armed]
-        self._runtime.start(self._config.make_launch(name, incarnation, armed, loss))
+        self._runtime.start(self._config.make_launch(name, incarnation, armed, loss, was_up=member.was_up))
         self._send_handshake(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, INIT_MSG_ID)
         self.on_start(name)
         self._check_init_timeout(member, member.incarnation)
@@ -246,6 +248,7 @@ class Members:
             self._send_handshake(name, greeting, GREETING_MSG_ID)
         elif message_type == "init_ok" or (greeting is not None and in_reply_to == GREETING_MSG_ID):
             member.state = "up"
+            member.was_up = True
             self.start_failures.pop(name, None)
             self._journal.event(Ready, node=name, incarnation=member.incarnation)
             self._readiness_changed.set()

@@ -70,14 +70,15 @@ def main() -> None:
     enter_namespaces(instructions.namespaces)  # Before anything starts a thread.
 
     data_folder = Path.cwd()
-    incarnation = read_settings(os.environ).incarnation  # How often this node has restarted.
-    is_first_start = incarnation == 0
+    settings = read_settings(os.environ)
+    is_first_start = settings.incarnation == 0
+    needs_setup = not settings.was_up  # A container may exit at its first start, and rely on its `restart`.
     if can_lose_power(data_folder) and not is_first_start:
         _restore_power(data_folder, instructions.start_timeout)
 
     programs = ServicePrograms()
     driver = SystemDriver(instructions, abort_run)
-    output = _Output(instructions.node.name, incarnation)
+    output = _Output(instructions.node.name, settings.incarnation)
     if is_first_start:
         driver.run_once_programs()
         output.report_once_ended()
@@ -85,8 +86,8 @@ def main() -> None:
     if commands := driver.commands():  # There are none if the user runs the service, and gives only its `endpoints`.
         _wait_for_free_ports(instructions)
         programs.start(commands, driver.system, driver.container)
-        _wait_until_ready(driver, instructions.start_timeout, needs_setup=is_first_start)
-        if can_lose_power(data_folder) and is_first_start:
+        _wait_until_ready(driver, instructions.start_timeout, needs_setup=needs_setup)
+        if can_lose_power(data_folder) and needs_setup:
             sync_disk(data_folder)  # A power cut must not undo the initial setup.
 
     init = msgspec.json.decode(sys.stdin.buffer.readline())

@@ -223,6 +223,12 @@ def test_a_program_with_restart_may_exit_at_its_first_start():
 
     assert result["checks"]["effects"]["result"] == "pass"
 
+    # The next start sends the `setup`, so a wrong one ends the run.
+    wrong_setup = 'system.services.api.setup=[{ get = "/missing" }]'
+    process = chaosctl("run", "chaos.toml", "--set", "duration=2s", "--set", wrong_setup)
+    assert process.returncode == ExitCode.RUN_ERROR
+    assert "/missing" in process.stderr
+
 
 def test_without_an_engine_the_run_says_so(monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere.sock")
