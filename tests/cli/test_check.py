@@ -359,6 +359,18 @@ def test_assumptions_are_reported(check):
     assert "each value is [key, value] (change with --no-keyed)." in output
 
 
+@pytest.mark.parametrize(
+    "transaction",
+    ['[["w","x",1]] = [["w","x",1],["r","x",1]]', '[["w","x",1],["w","y",1]] = [["w","x",1]]'],
+    ids=["longer answer", "shorter answer"],
+)
+def test_null_is_unknown_reports_an_answer_that_differs_from_its_request(check, transaction):
+    history = json_history(f"0 txn {transaction}", '1 txn [["r","x",null]] = [["r","x",1]]')
+    result = check(history, "--model", "rw-register", "--null-is-unknown")
+    assert result.code == UNKNOWN
+    assert "other micro-operations" in " ".join(result.output.split())
+
+
 def test_transactions_assume_that_unwritten_values_existed(check):
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
     code, output = check(json_history(write, '1 txn [["r","x",null]] = [["r","x",6]]'))

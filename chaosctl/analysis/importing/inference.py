@@ -310,11 +310,10 @@ def _without_nulls(recording: Recording) -> Recording:
         if _is_null_read(completed):
             replacements[completed.index] = msgspec.structs.replace(completed, type="info")
         elif completed.f == "txn" and isinstance(completed.value, list):
-            kept_indexes = [index for index, part in enumerate(completed.value) if not _is_null_micro_read(part)]
+            null_positions = {position for position, part in enumerate(completed.value) if _is_null_micro_read(part)}
             for row in (invoked, completed):
-                replacements[row.index] = msgspec.structs.replace(
-                    row, value=[row.value[index] for index in kept_indexes]
-                )
+                kept_parts = [part for position, part in enumerate(row.value) if position not in null_positions]
+                replacements[row.index] = msgspec.structs.replace(row, value=kept_parts)
     return replace(recording, operations=[replacements.get(row.index, row) for row in recording.operations])
 
 
