@@ -26,7 +26,8 @@ from chaosctl.analysis.history.files.folder import FAULTS_FILE, invalid_file_err
 from chaosctl.analysis.history.files.log_files import read_rows
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import FaultRow, Operation
-from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, NumberedEntry, entries_by_line, read_all, read_entries
+from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, read_all, read_entries
+from chaosctl.analysis.importing.edn_lines import NumberedEntry, entries_by_line
 from chaosctl.analysis.importing.history_builder import ROW_TYPES, RawRow, build_history, excerpt, quote
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
