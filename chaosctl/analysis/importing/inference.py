@@ -24,6 +24,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import END_OF_TIME, Operation
 from chaosctl.analysis.importing.data_types import DATA_TYPES, choose_data_type
 from chaosctl.analysis.importing.formats import ImportedHistory
+from chaosctl.analysis.importing.shapes import with_writes_as_adds, writes_add_to_set
 from chaosctl.support.errors import BadInput
 
 MAX_LISTED_KEYS = 3
@@ -46,7 +47,7 @@ class HistoryOptions:
     """Ignore reads that returned null. By default, such a read claims that nothing was written yet."""
 
 
-@dataclass
+@dataclass(frozen=True)
 class PreparedHistory:
     """A recording in the form that its checks expect, with what was inferred about it."""
 
@@ -60,16 +61,16 @@ class PreparedHistory:
     """Sentences for the user about how the file was read."""
     assumptions: list[str]
     """Each guess, with the option that overrides it."""
-    unwritten_values: dict[str, Any] = field(default_factory=dict)
-    """Values by key that were read and that no client wrote."""
+    unwritten_values: dict[str, Any]
+    """Values by key that were read and that no client wrote. Only transactions assume that these are initial."""
 
 
 def prepare_history(path: Path, imported: ImportedHistory, options: HistoryOptions) -> PreparedHistory:
     """Determine the data type, keys and initial values, and convert the history to the form that its checks expect."""
     recording = imported.recording
     notes = imported.notes
-    if options.data_type in (None, "set") and _writes_add_to_set(calls_of(recording)):
-        recording = _with_writes_as_adds(recording)
+    if options.data_type in (None, "set") and writes_add_to_set(calls_of(recording)):
+        recording = with_writes_as_adds(recording)
         notes.append("Reads return lists of written values, so each write counts as an added element.")
     calls = calls_of(recording)
 
@@ -81,18 +82,23 @@ def prepare_history(path: Path, imported: ImportedHistory, options: HistoryOptio
     recording = DATA_TYPES[data_type].prepare(recording)
     is_keyed = model is not None and has_keys(calls, model)
 
-    history = PreparedHistory(recording, data_type, model, is_keyed=is_keyed, notes=notes, assumptions=assumptions)
-    recording.info = msgspec.structs.replace(recording.info, initial=imported.initial)
+    info = msgspec.structs.replace(recording.info, initial=imported.initial)
+    unwritten = {} if options.initial_json else _infer_initial_values(calls, keyed=is_keyed)
     if options.initial_json:
-        recording.info = _with_initial_values(history, options.initial_json)
-    else:
-        _assume_initial_values(history, calls)
+        info = _with_initial_values(info, options.initial_json, data_type, is_keyed=is_keyed)
+    elif unwritten and DATA_TYPES[data_type].is_transactional:
+        info = msgspec.structs.replace(info, initial_by_key=unwritten)
+        if isinstance(model, MultiRegister):
+            model.is_initial_assumed = True
+        values = values_by_key_text(unwritten)
+        assumptions.append(f"values that no client wrote existed at the start: {values} (change with --initial)")
+    recording.info = info
 
     if options.null_is_unknown:
-        history.recording = _without_nulls(recording)
+        recording = _without_nulls(recording)
     elif any(_is_null_read(call.completed) for call in calls if call.completed is not None):
-        history.assumptions.append("null means that no value was written (change with --null-is-unknown)")
-    return history
+        assumptions.append("null means that no value was written (change with --null-is-unknown)")
+    return PreparedHistory(recording, data_type, model, is_keyed, notes, assumptions, unwritten)
 
 
 def values_by_key_text(values: dict[str, Any]) -> str:
@@ -101,32 +107,6 @@ def values_by_key_text(values: dict[str, Any]) -> str:
     text = ", ".join(f"{key} = {value_text(values[key])}" for key in listed_keys)
     omitted_count = len(values) - len(listed_keys)
     return f"{text} and {omitted_count} more" if omitted_count else text
-
-
-# Writes that add to a set.
-
-
-def _writes_add_to_set(calls: list[Call]) -> bool:
-    """Return whether writes add elements to a list that reads return, as in Jepsen's comments test.
-
-    In `write 1`, `write 2`, `read [1, 2]`, the names suggest a register. But no client wrote a list, so this is a set.
-    """
-    if {call.invoked.f for call in calls} != {"read", "write"}:
-        return False
-    arguments = [call.invoked.value for call in calls if call.invoked.f == "write"]
-    results = [call.result for call in calls if call.invoked.f == "read" and call.result is not None]
-    if arguments_look_keyed(calls):
-        arguments = [pair[1] for pair in arguments if isinstance(pair, list)]
-        results = [pair[1] for pair in results if isinstance(pair, list)]
-
-    reads_lists = bool(results) and all(isinstance(value, list) for value in results)
-    writes_lists = any(isinstance(value, list) for value in arguments)
-    return reads_lists and not writes_lists
-
-
-def _with_writes_as_adds(recording: Recording) -> Recording:
-    rows = [msgspec.structs.replace(row, f="add") if row.f == "write" else row for row in recording.operations]
-    return replace(recording, operations=rows)
 
 
 # Keys.
@@ -175,42 +155,38 @@ def _key_assumptions(calls: list[Call], model: Model) -> list[str]:
 # Initial values.
 
 
-def _assume_initial_values(history: PreparedHistory, calls: list[Call]) -> None:
-    """Find the values that were read but never written. For transactions, assume that they existed at the start.
-
-    Otherwise we only remember them in `history`. If a check fails, they become a hint to use --initial.
-    """
-    history.unwritten_values = _infer_initial_values(calls, keyed=history.is_keyed)
-    if not history.unwritten_values or not DATA_TYPES[history.data_type].is_transactional:
-        return
-    recording = history.recording
-    recording.info = msgspec.structs.replace(recording.info, initial_by_key=history.unwritten_values)
-    if isinstance(history.model, MultiRegister):
-        history.model.is_initial_assumed = True
-    values = values_by_key_text(history.unwritten_values)
-    history.assumptions.append(f"values that no client wrote existed at the start: {values} (change with --initial)")
-
-
-def _with_initial_values(history: PreparedHistory, initial_json: str) -> RunInfo:
+def _with_initial_values(info: RunInfo, initial_json: str, data_type: str, *, is_keyed: bool) -> RunInfo:
     """Return the recording's info with the values of --initial. Raises BadInput if they do not fit the history."""
     try:
         initial = json.loads(initial_json)
     except ValueError as error:
         raise BadInput(f"--initial: invalid JSON: {error}") from error
 
-    data_type = DATA_TYPES[history.data_type]
-    has_many_objects = history.is_keyed or data_type.is_transactional or history.data_type == "bank"
+    has_many_objects = is_keyed or DATA_TYPES[data_type].is_transactional or data_type == "bank"
     is_by_key = has_many_objects and isinstance(initial, dict)
     values = initial.values() if is_by_key else [initial]
     for value in values:
-        if not data_type.accepts_initial(value):
-            raise BadInput(
-                f"--initial: {value_text(value)} is not a valid initial value for model {history.data_type}."
-            )
+        if not DATA_TYPES[data_type].accepts_initial(value):
+            raise BadInput(f"--initial: {value_text(value)} is not a valid initial value for model {data_type}.")
 
     if is_by_key:
-        return msgspec.structs.replace(history.recording.info, initial_by_key=initial)
-    return msgspec.structs.replace(history.recording.info, initial=initial)
+        return msgspec.structs.replace(info, initial_by_key=initial)
+    return msgspec.structs.replace(info, initial=initial)
+
+
+class _Read(NamedTuple):
+    invoked_row: int
+    value: object
+
+
+@dataclass
+class _KeyHistory:
+    """The reads and writes of one key."""
+
+    written: set[Hashable] = field(default_factory=set)
+    first_acknowledged_row: int = END_OF_TIME
+    """The position in the history of the first acknowledgement of a write. END_OF_TIME is above every position."""
+    reads: list[_Read] = field(default_factory=list)
 
 
 def _infer_initial_values(calls: list[Call], *, keyed: bool) -> dict[str, Any]:
@@ -243,21 +219,6 @@ def _infer_initial_values(calls: list[Call], *, keyed: bool) -> dict[str, Any]:
 
     initial = {name: _initial_value(history) for name, history in histories.items()}
     return {name: value for name, value in initial.items() if value is not None}
-
-
-class _Read(NamedTuple):
-    invoked_row: int
-    value: object
-
-
-@dataclass
-class _KeyHistory:
-    """The reads and writes of one key."""
-
-    written: set[Hashable] = field(default_factory=set)
-    first_acknowledged_row: int = END_OF_TIME
-    """The position in the history of the first acknowledgement of a write. END_OF_TIME is above every position."""
-    reads: list[_Read] = field(default_factory=list)
 
 
 def _micro_operations(call: Call, *, keyed: bool) -> list[Any]:
