@@ -6,7 +6,7 @@ Start reading at `decide`, which uses the other modules:
 - `liveness`: whether the system had enough time for something that has not happened yet.
 - `blame`: after which fault of a stepwise run the damage appeared.
 - `thresholds`: whether the metrics meet the thresholds in the experiment file.
-- `coverage` and `steady_state`: whether the run tested anything.
+- `coverage`, `steady_state` and `overload`: whether the run tested anything.
 - `machine`: whether a busy machine disturbed the run.
 - `advice`: what the user can change to turn an unknown result into a verdict.
 """

@@ -9,27 +9,22 @@ fault counts, and no time before the first success, when the nodes are still sta
 
 Even a healthy system may fail in the window if the fault hits its start-up, or if the network always loses messages.
 It is then enough that the system worked at some time in the run.
-
-An overload may not show in so short a window, because queues take time to grow. So a service must also serve its
-workload in all *calm* times: before the first fault, and in a stepwise run from each recovery to the next fault.
 """
 
 from collections.abc import Iterator
 from math import ceil
-from statistics import mean
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time
-from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
-from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned, StepEnded
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.leadership import leader_sets_between
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME, NOT_SENT, ORDINARY_REFUSALS, FaultRow
-from chaosctl.analysis.history.spans import Span
+from chaosctl.analysis.history.records import ORDINARY_REFUSALS, FaultRow
 from chaosctl.analysis.history.trials import TrialEnded
-from chaosctl.analysis.verdict.advice import advice_on_failures, error_text, load_key, timeout_advice
-from chaosctl.support.units import NS_PER_MS, NS_PER_S, round_rate
+from chaosctl.analysis.verdict.advice import advice_on_failures, error_text, load_key
+from chaosctl.analysis.verdict.overload import why_overloaded
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 STEADY_WINDOW_NS = 500 * NS_PER_MS
 """The system must be steady for this long before the first fault."""
@@ -44,29 +39,6 @@ MIN_SUCCESS_SHARE = 0.9
 """Minimum share of the operations in that window that must have succeeded."""
 
 
-MIN_CALLS = 10
-"""With fewer operations in the calm times, their shares show nothing."""
-
-MIN_AVAILABILITY = 0.5
-"""In the calm times, the best node must serve this share of its operations."""
-
-MAX_LATE_SHARE = 0.2
-"""If more operations than this get no answer in time, the service is overloaded."""
-
-LOAD_SHARE = 0.4
-"""A rate should be this share of what a service can serve. Operations come at random times, and form queues."""
-
-
-def why_not_steady(recording: Recording) -> list[str]:
-    """Return each reason why the system did not work without faults; none if it did."""
-    if overload := _why_unserved_in_calm_times(recording):
-        return [overload]
-    return _why_unsteady_before_first_fault(recording)
-
-
-# The window before the first fault.
-
-
 class _Window(NamedTuple):
     """The time before the first fault in which the system must be steady."""
 
@@ -76,7 +48,10 @@ class _Window(NamedTuple):
     """The operations that ended in it, without the refusals that a healthy system also gives."""
 
 
-def _why_unsteady_before_first_fault(recording: Recording) -> list[str]:
+def why_not_steady(recording: Recording) -> list[str]:
+    """Return each reason why the system did not work without faults; none if it did."""
+    if overload := why_overloaded(recording):  # It may not show in so short a window.
+        return [overload]
     applied_faults = [row for row in recording.faults if row.phase == "applied"]
     if not applied_faults:
         return []
@@ -186,72 +161,3 @@ def _startup_advice(recording: Recording, fault_ns: int) -> str:
     # Double the time before the fault, wait at least for the first success, and add a second for the window.
     later_s = ceil(max(2 * fault_ns, _startup_end_ns(recording)) / NS_PER_S) + 1
     return f'Add {later_s - fault_ns // NS_PER_S} s to "duration" and to "at" of each fault.'
-
-
-# The calm times.
-
-
-def _why_unserved_in_calm_times(recording: Recording) -> str | None:
-    """Return why a service did not serve its workload in the calm times, if it did not."""
-    info = recording.info
-    if info.sees_messages or info.is_lossy or info.is_scripted:
-        return None
-    spans = _calm_spans(recording)
-    calls = [
-        call
-        for call in workload_calls(recording)
-        if any(start <= call.due_ns and call.ended_ns < end for start, end in spans)
-    ]
-
-    if len(calls) >= MIN_CALLS:
-        unserved = [call for call in calls if not call.is_in_time]
-        summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
-        late_count = sum(call.error == "net-timeout" or call.is_answered for call in unserved)
-        if late_count > MAX_LATE_SHARE * len(calls):
-            return f"{summary} in time. {_rate_advice(recording)}"
-        if _best_availability(calls) < MIN_AVAILABILITY:
-            failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-            return f"{summary} ({error_text(failure)}). Remove the cause. {_rate_advice(recording)}"
-
-    _, first_fault_ns = spans[0]
-    for copy in events_of(recording, CopyFailed):  # Under load, clients run copies of the user's scenario.
-        if copy.time < first_fault_ns:
-            return f"Under load, the scenario failed without any fault ({copy.why}). {_rate_advice(recording)}"
-    return None
-
-
-def _calm_spans(recording: Recording) -> list[Span]:
-    fault_starts_ns = [row.time for row in recording.faults if row.phase == "applied"]
-    recoveries_ns = [step.time for step in events_of(recording, StepEnded) if step.has_recovered]
-    spans = []
-    for start_ns in (0, *recoveries_ns):
-        next_fault_ns = min((time_ns for time_ns in fault_starts_ns if time_ns >= start_ns), default=END_OF_TIME)
-        spans.append((start_ns, next_fault_ns))
-    return spans
-
-
-def _best_availability(calls: list[Call]) -> float:
-    """Return the availability of the best node. A follower may refuse all that its leader serves."""
-    nodes = {call.invoked.node for call in calls}
-    return max(mean(int(call.is_in_time) for call in calls if call.invoked.node == node) for node in nodes)
-
-
-def _rate_advice(recording: Recording) -> str:
-    """Advise a rate from the fastest answers, which have not waited in a queue. It is at most half of the run's."""
-    answered = [call for call in calls_of(recording) if call.is_answered]
-    if recording.info.is_closed_loop:
-        return f"Reduce {load_key(recording)}."
-    if not answered:
-        return timeout_advice(recording)
-
-    fastest_ns: dict[str, int] = {}  # By kind of operation.
-    for call in answered:
-        latency_ns = call.elapsed_ns - call.last.waited  # The rows of the warm-up were moved to time 0.
-        fastest_ns[call.invoked.f] = min(latency_ns, fastest_ns.get(call.invoked.f, END_OF_TIME))
-    servable_per_s = LOAD_SHARE * NS_PER_S / max(mean(fastest_ns.values()), 1)
-    sent_per_s = len(workload_calls(recording)) * NS_PER_S / max(recording.info.end_ns, 1)
-    requests_per_s = min(servable_per_s, sent_per_s / 2)
-
-    # With a scenario, the rate counts its copies, and each of them sends several requests.
-    requests_per_copy = next((learned.request_count for learned in events_of(recording, ScenarioLearned)), 1)
-    return f"Set workload.rate = {round_rate(requests_per_s / max(requests_per_copy, 1)):g}."
