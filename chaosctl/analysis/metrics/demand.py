@@ -18,6 +18,7 @@ if it got no answer in time, or a slow one. Four rules turn operations into samp
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from itertools import pairwise
 from statistics import median_low
 from typing import Literal, NamedTuple
@@ -102,16 +103,32 @@ class Demand:
         for call in self.calls:
             self.calls_by_route.setdefault(Route(call.invoked.f, call.invoked.node), []).append(call)
 
-        self._slow_above_ns_by_f = _slow_latencies(self.calls_by_route, self.phases)
         self._fault_starts = sorted(fault.start_ns for fault in self.phases.faults)
         self._fault_ends = sorted(fault.end_ns for fault in self.phases.faults if fault.start_ns < fault.end_ns)
         self._split_times = sorted({*self._fault_starts, *self._fault_ends, self.phases.duration_ns})
         """The times at which a long operation is split, because its phase or side may change there."""
-        self._slowest_ns_by_node_and_fault_end = self._slowest_answers_in_faults()
 
-        self.samples = [sample for call in self.calls for sample in self._samples_of(call)]
-        self.by_slice = self._group_by_slice()
-        self._outlasting_indexes = {sample.call.invoked.index for sample in self.samples if sample.outlasted_fault}
+    @cached_property
+    def samples(self) -> list[Sample]:
+        """The samples of all `calls`."""
+        return [sample for call in self.calls for sample in self._samples_of(call)]
+
+    @cached_property
+    def by_slice(self) -> dict[Slice, list[Sample]]:
+        """The samples of every slice that has some."""
+        # Samples with the same narrowest slice lie in the same wider ones, so group them first.
+        groups: defaultdict[tuple[Slice, bool], list[Sample]] = defaultdict(list)
+        for sample in self.samples:
+            narrowest = Slice(sample.phase, sample.side, sample.call.invoked.f, sample.call.invoked.node)
+            is_in_grace = sample.time_ns >= self.phases.duration_ns
+            groups[narrowest, is_in_grace].append(sample)
+
+        slices: defaultdict[Slice, list[Sample]] = defaultdict(list)
+        for (narrowest, is_in_grace), samples in groups.items():
+            phases = [narrowest.phase] if is_in_grace else [ALL, narrowest.phase]
+            for selection in slices_of(phases, narrowest.side, narrowest.f, narrowest.node):
+                slices[selection] += samples
+        return dict(slices)
 
     def result_of(self, call: Call) -> Result:
         """Return how an operation ended. Only "ok" and "refused" are served."""
@@ -188,15 +205,16 @@ class Demand:
         """
         if not call.is_in_time or call.ended_ns < fault_end_ns:
             return False
-        slowest_in_fault_ns = self._slowest_ns_by_node_and_fault_end[call.invoked.node, fault_end_ns]
+        slowest_in_fault_ns = self._slowest_in_faults_ns[call.invoked.node, fault_end_ns]
         return call.elapsed_ns > WAITED_FACTOR * slowest_in_fault_ns
 
     def _fault_end_after(self, time_ns: int) -> int | None:
         """Return when the next fault ends, if one is active at this time."""
         return _next_after(self._fault_ends, time_ns) if self.phases.phase_at(time_ns) == FAULTS else None
 
-    def _slowest_answers_in_faults(self) -> defaultdict[tuple[str, int], int]:
-        """Return the highest latency of operations that began and ended during a fault, by node and fault's end."""
+    @cached_property
+    def _slowest_in_faults_ns(self) -> defaultdict[tuple[str, int], int]:
+        """The highest latency of operations that began and ended during a fault, by node and fault's end."""
         slowest: defaultdict[tuple[str, int], int] = defaultdict(int)
         for call in self.calls:
             end_ns = self._fault_end_after(call.due_ns)
@@ -205,21 +223,21 @@ class Demand:
                 slowest[key] = max(slowest[key], call.elapsed_ns)
         return slowest
 
-    def _group_by_slice(self) -> dict[Slice, list[Sample]]:
-        """Return the samples of every slice that has some."""
-        # Samples with the same narrowest slice lie in the same wider ones, so group them first.
-        groups: defaultdict[tuple[Slice, bool], list[Sample]] = defaultdict(list)
-        for sample in self.samples:
-            narrowest = Slice(sample.phase, sample.side, sample.call.invoked.f, sample.call.invoked.node)
-            is_in_grace = sample.time_ns >= self.phases.duration_ns
-            groups[narrowest, is_in_grace].append(sample)
+    @cached_property
+    def _outlasting_indexes(self) -> set[int]:
+        return {sample.call.invoked.index for sample in self.samples if sample.outlasted_fault}
 
-        slices: defaultdict[Slice, list[Sample]] = defaultdict(list)
-        for (narrowest, is_in_grace), samples in groups.items():
-            phases = [narrowest.phase] if is_in_grace else [ALL, narrowest.phase]
-            for selection in slices_of(phases, narrowest.side, narrowest.f, narrowest.node):
-                slices[selection] += samples
-        return dict(slices)
+    @cached_property
+    def _slow_above_ns_by_f(self) -> defaultdict[str, int]:
+        """For each kind of operation, the latency above which an answer is slow; 0 if none is known."""
+        phase_at = self.phases.phase_at
+        slow_ns: defaultdict[str, int] = defaultdict(int)
+        for route, calls in self.calls_by_route.items():
+            calm_calls = [call for call in calls if FAULTS not in (phase_at(call.due_ns), phase_at(call.ended_ns))]
+            if usual_ns := [call.elapsed_ns for call in calm_calls if call.is_in_time]:
+                # Healthy nodes differ: a follower has to ask its leader first. So the slowest node sets the limit.
+                slow_ns[route.f] = max(slow_ns[route.f], SLOW_FACTOR * median_low(usual_ns))
+        return slow_ns
 
 
 @cached_per_recording
@@ -249,21 +267,6 @@ def _end_of_startup_ns(calls: Sequence[Call], phases: Phases) -> int:
     started_ns = min([answered_ns, *(fault.start_ns for fault in phases.faults)])
     has_failures = any(not call.is_in_time and call.due_ns < started_ns for call in calls)
     return started_ns if has_failures and started_ns <= MAX_STARTUP_SHARE * phases.duration_ns else 0
-
-
-def _slow_latencies(calls_by_route: dict[Route, list[Call]], phases: Phases) -> defaultdict[str, int]:
-    """Return for each kind of operation the latency (ns) above which an answer is slow; 0 if none is known."""
-    slow_ns: defaultdict[str, int] = defaultdict(int)
-    for route, calls in calls_by_route.items():
-        usual_ns = [
-            call.elapsed_ns
-            for call in calls
-            if call.is_in_time and FAULTS not in (phases.phase_at(call.due_ns), phases.phase_at(call.ended_ns))
-        ]
-        if usual_ns:
-            # Healthy nodes differ: a follower has to ask its leader first. So the slowest node sets the limit.
-            slow_ns[route.f] = max(slow_ns[route.f], SLOW_FACTOR * median_low(usual_ns))
-    return slow_ns
 
 
 def _next_after(times: Sequence[int], time_ns: int) -> int | None:
