@@ -1,22 +1,33 @@
 """The record of a trial, and what went wrong in it: its *symptom*.
 
+A *trial* sends one request to an idle application, and disturbs it with one fault or with a second request (a *race*).
 The runner judges each trial when its work has ended, by its changes (`changes.py`) and its declared effects
-(`effects.py`). An effect may still happen twice much later. The IDs of the requests then show which trial is to blame.
+(`effects.py`), and records a `TrialRecord`. But an effect may still happen twice much later. So `trials_of` also looks
+at the run's last reading of the effects, in which the IDs of the requests show which trial is to blame.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Literal
 
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.effects import Contract, Trace, final_reading, final_traces
+from chaosctl.analysis.history.effects import Contract, FinalReading, Trace, final_reading, final_traces
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 
 SymptomKind = Literal["wiped", "stuck", "lost", "doubled", "race", "half done", "scenario fails"]
-"""The worst comes first. Work is "lost" if the client was told that all is well, and otherwise "half done"."""
+"""What can go wrong, the worst first.
+
+    wiped             data from before the trial is gone
+    stuck             the application does not recover from the fault
+    lost              work is missing, although the client was told that all is well
+    doubled           work was done twice
+    race              two requests in a race left a wrong result
+    half done         the client got no success, but a part of the work was done
+    scenario fails    the user's own test failed
+"""
 
 
 class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -41,6 +52,7 @@ class TrialRecord(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     fault: str
     request: str
+    """The name of the request."""
     key: str
     """The ID of the request."""
     ids: list[str] = []
@@ -55,7 +67,7 @@ class TrialRecord(msgspec.Struct, kw_only=True, omit_defaults=True):
     remark: str = ""
     """What was unusual but allowed."""
     messages: list[int] = []
-    """The messages of the trial, without polls."""
+    """The IDs of its messages in the message log, without polls."""
     second_messages: list[int] = []
     """Those that belong to the second request of a race."""
 
@@ -73,36 +85,38 @@ def trials_of(recording: Recording) -> list[TrialRecord]:
     if final is None:
         return trials
     traces = {trace.id: trace for trace in final_traces(recording)}
-    for position, trial in enumerate(trials):
-        own_traces = [traces[traced_id] for traced_id in trial.ids if traced_id in traces]
-        if trial.symptom is None and (symptom := symptom_in(own_traces, final.contracts)):
-            is_proven = symptom.kind == "doubled" or final.is_conclusive
-            doubt = "" if is_proven else "It may be late. Add [expect.pending] or expect.deadline."
-            trials[position] = replace(trial, symptom=replace(symptom, doubt=doubt))
-    return trials
+    return [trial if trial.symptom else _with_late_symptom(trial, traces, final) for trial in trials]
 
 
 def symptom_in(traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Symptom | None:
-    """Return the main way in which these traces break their contracts, if any."""
-    symptom = next(_all_symptoms(traces, contracts), None)
-    return symptom and replace(symptom, is_traced=True)
-
-
-def _all_symptoms(traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Iterator[Symptom]:
+    """Return the main way in which the effects of these requests break their contracts, if any."""
     for trace in traces:
         if repeated := contracts[trace.operation].repeated_effects(trace.counts):
             title = f"{_quote_all(repeated)} happened twice."
-            yield Symptom(kind="doubled", title=title, details=[f"Found {trace.counts_text}."], subjects=repeated)
+            details = [f"Found {trace.counts_text}."]
+            return Symptom(kind="doubled", title=title, details=details, subjects=repeated, is_traced=True)
 
     for trace in traces:
         if trace.is_incomplete:
             absent = [effect for effect, count in trace.counts.items() if not count]
-            yield Symptom(
+            return Symptom(
                 kind="lost" if trace.is_acknowledged else "half done",
                 title=_describe_incomplete(trace, absent, contracts[trace.operation]),
                 details=[f"Found {trace.counts_text}."],
                 subjects=absent or list(trace.counts),
+                is_traced=True,
             )
+    return None
+
+
+def _with_late_symptom(trial: TrialRecord, traces_by_id: Mapping[str, Trace], final: FinalReading) -> TrialRecord:
+    own_traces = [traces_by_id[traced_id] for traced_id in trial.ids if traced_id in traces_by_id]
+    symptom = symptom_in(own_traces, final.contracts)
+    if symptom is None:
+        return trial
+    is_proven = symptom.kind == "doubled" or final.is_conclusive
+    doubt = "" if is_proven else "It may be late. Add [expect.pending] or expect.deadline."
+    return replace(trial, symptom=replace(symptom, doubt=doubt))
 
 
 def _describe_incomplete(trace: Trace, absent: list[str], contract: Contract) -> str:
