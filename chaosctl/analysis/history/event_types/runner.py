@@ -1,9 +1,7 @@
-"""Events that the runner records about processes, their output and the machine.
+"""The catalogue of the events that the runner records: what it did to the nodes, and what it saw them do.
 
-A node reads messages as lines of JSON on its input, and writes them to its output. Its first message is `init`.
-
-The runner writes these events with `Journal.event`, and checks and reports read them back with the same classes. An
-event's name is that of its class in snake case, or its `tag`. Times are in nanoseconds.
+The runner writes an event with `Journal.event`, and checks and reports read it back with the same class. An event's
+name is that of its class in snake case, or its `tag`. Times are in nanoseconds.
 """
 
 from typing import Literal, Self
@@ -41,7 +39,8 @@ class RunnerEvent(RecordedEvent, kw_only=True):
         return types
 
 
-# Nodes.
+# The process of a node. It reads messages as lines of JSON on its input, and writes them to its output. Its first
+# message is `init`.
 
 
 class Started(RunnerEvent):
@@ -89,12 +88,16 @@ class Synced(RunnerEvent):
 
 
 class PointReached(RunnerEvent):
-    """A node passed an armed point for the nth time."""
+    """For the nth time, a node passed a *point*: a named step in its code, at which a fault is waiting."""
 
     point: str
     nth: int
     unsynced: list[str] | None = None
     """If the node crashes here: the keys that it has written, but not synced. They begin with the name of a role."""
+
+
+# The traffic between the programs of an application. chaosctl carries it, and gives each message a *label* such as
+# "COMMIT", at which a fault can aim.
 
 
 class UnlabelledTraffic(RunnerEvent):
@@ -114,7 +117,7 @@ class TrafficNote(RunnerEvent):
 
 
 class UnreadTraffic(TrafficNote):
-    """chaosctl cannot read a protocol, and cuts it into messages by its turns."""
+    """chaosctl cannot read the protocol of `dest`. It takes all that one side sends in a row as one message."""
 
     dest: str
 
@@ -123,23 +126,7 @@ class CallRefused(TrafficNote):
     """A container called an address outside its project, and chaosctl refused the connection."""
 
 
-# Recovery.
-
-
-class StepEnded(RunnerEvent):
-    """In a stepwise run, a fault and the wait for recovery from it are over."""
-
-    fault: str
-    has_recovered: bool = False
-    held_back: tuple[str, ...] = ()
-    """Operations that clients did not send during the fault, such as dequeue, so that the queue had a backlog."""
-
-
-class NotTried(RunnerEvent):
-    """A stepwise run skipped a fault."""
-
-    fault: str
-    why: str
+# The load on an application. A *scenario* is the user's own test. Clients run many *copies* of it at once.
 
 
 class RateChosen(RunnerEvent):
@@ -158,6 +145,25 @@ class ScenarioLearned(RunnerEvent):
 class CopyFailed(RunnerEvent):
     """A copy of the scenario failed under load, or met a server error."""
 
+    why: str
+
+
+# Recovery. A *stepwise* run tries its faults one at a time, and waits for recovery after each.
+
+
+class StepEnded(RunnerEvent):
+    """In a stepwise run, a fault and the wait for recovery from it are over."""
+
+    fault: str
+    has_recovered: bool = False
+    held_back: tuple[str, ...] = ()
+    """Operations that clients did not send during the fault, such as dequeue, so that the queue had a backlog."""
+
+
+class NotTried(RunnerEvent):
+    """A stepwise run skipped a fault."""
+
+    fault: str
     why: str
 
 
@@ -192,7 +198,7 @@ class NotRecovered(RunnerEvent):
     until_ns: int
     """When the wait ended. A restart may lie between that and this event."""
     was_stuck: bool = False
-    """Whether a restart of the programs brought what the wait had not."""
+    """Whether the system served again once the runner had restarted its programs."""
 
 
 class ProgramsRestarted(RunnerEvent):
@@ -280,7 +286,7 @@ class CommandFailed(Problem, tag="command-failed"):
 
 
 class PastNetwork(Problem, tag="past-network"):
-    """Network faults cannot test this node: others reached it past the network, or never connected to it."""
+    """Network faults cannot test this node: its connections bypassed chaosctl's network, or it had none."""
 
 
 # Database servers and message brokers that patterns use.
