@@ -20,110 +20,11 @@ from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Op
 T = TypeVar("T")
 
 
-class RunInfo(msgspec.Struct, frozen=True):
-    """Facts about the experiment that the rows do not show. run.json stores them as `declared`."""
-
-    experiment: str
-    nodes: tuple[str, ...]
-    pattern: str
-    """Name of the built-in pattern; empty for any other system."""
-    placement: dict[str, tuple[str, ...]]
-    """The nodes of each role."""
-    options: dict[str, Any]
-    """The options of the pattern."""
-    workload: str
-    """Name of the workload; empty for an imported history."""
-    workload_options: dict[str, Any]
-    quorum: int | None
-    """Number of members that a decision needs; None if the system has no quorums."""
-    leader_event: str | None
-    """Name of the event with which a node reports that it leads."""
-    stepped_down_event: str | None
-    """Name of the event with which a node reports that it no longer leads."""
-    timeout: float
-    """Timeout of an operation, in seconds."""
-    grace: float
-    """Length of the grace period, in seconds."""
-    load_end_ns: int
-    """End of the experiment's `duration`, and start of the grace period."""
-    end_ns: int
-    """End of the grace period."""
-    tolerates_exits: bool = False
-    """Whether a node may exit on its own. chaosctl then restarts it."""
-    server_nodes: tuple[str, ...] = ()
-    """The databases and brokers of an application. They are chaosctl's own, and not under test."""
-    shares_database: bool = False
-    """Whether the nodes that serve clients have a database among `server_nodes`."""
-    election_messages: tuple[str, ...] = ()
-    """Message types that serve only elections."""
-    message_captions: dict[str, str] = msgspec.field(default_factory=dict)
-    """By message type: see `Message.caption`."""
-    event_captions: dict[str, str] = msgspec.field(default_factory=dict)
-    periodic_messages: tuple[str, ...] = ()
-    """The types of heartbeats and polls."""
-    election_quorum: int | None = None
-    """Quorum of an election or of Paxos's phase 1; None if it equals `quorum`."""
-    members: tuple[str, ...] = ()
-    """The nodes that count towards a quorum; empty if all do."""
-    lingers: float = 0.0
-    """Seconds for which a minority may still serve after a partition starts, for example under a lease."""
-    is_closed_loop: bool = False
-    """Whether each client sends as fast as it gets answers, without a rate or a script."""
-    is_scripted: bool = False
-    """Whether clients send only the operations of `workload.script`."""
-    states: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
-    """For each state of a transaction or message, all states that may follow it."""
-    initial: Any = None
-    """The value of every object before the first operation."""
-    initial_by_key: dict[str, Any] = msgspec.field(default_factory=dict)
-    """Exceptions to `initial`."""
-    is_simulated: bool = False
-    """Whether the run was simulated, so that a busy machine cannot have delayed it."""
-    settle_needed_ns: int = 0
-    """How long the clients must be silent (`settle`) for the last write to reach all replicas; 0 if unknown."""
-    recovery: float = 0.0
-    """Seconds that the system may need to serve again after the last fault; 0 if unknown."""
-    extra_recovery_s: float = 0.0
-    """The part of `recovery` that is due to long timeouts, a slow network or slow disks."""
-    short_timeouts: tuple[str, ...] = ()
-    """Options whose timeouts are too short for the network."""
-    timeout_advice: str = ""
-    """A sentence for the user with better values for `short_timeouts`."""
-    is_lossy: bool = False
-    """Whether the network loses messages even when no fault is active."""
-    repairs_loss: bool = False
-    """Whether the transport sends a lost packet again, as TCP does, so that the loss does not cost a request."""
-    sees_messages: bool = True
-    """Whether the nodes' messages pass through chaosctl. Otherwise it sees only their connections."""
-    sees_disks: bool = False
-    """Whether chaosctl sees every sync of the nodes' data."""
-    knows_timeouts: bool = False
-    """Whether chaosctl knows the timeouts of the nodes, so that `recovery` is a tight bound."""
-    is_stepwise: bool = False
-    """Whether the faults ran one at a time, each followed by a wait for recovery."""
-    promises: tuple[str, ...] = ()
-    """The guarantees that `expect.promise` names, for a system that does not promise linearizability."""
-
-    def int_option(self, name: str) -> int | None:
-        """Return a whole-number option of the pattern or else of the workload; None if neither has it."""
-        value = self.options.get(name, self.workload_options.get(name))
-        return value if isinstance(value, int) else None
-
-    def initial_value(self, key: Any) -> Any:
-        """Return an object's value before the first operation, or None if it is unknown."""
-        return self.initial_by_key.get(str(key), self.initial)
-
-    @property
-    def votes_needed(self) -> int | None:
-        """Number of votes that an election needs; None if the system has no quorums."""
-        return self.quorum if self.election_quorum is None else self.election_quorum
-
-
 @dataclass
 class Recording:
     """The rows of one run, each kind in order of time."""
 
-    info: RunInfo
+    info: "RunInfo"
     operations: list[Operation] = field(default_factory=list)
     events: Iterable[EventRow] = field(default_factory=list)
     """Each iteration may read the whole file. `history.events` finds events by name."""
@@ -149,3 +50,114 @@ def cached_per_recording(derive: Callable[[Recording], T]) -> Callable[[Recordin
         return value
 
     return cached
+
+
+class RunInfo(msgspec.Struct, frozen=True):
+    """Facts about the experiment that the rows do not show. run.json stores them as `declared`."""
+
+    experiment: str
+    nodes: tuple[str, ...]
+    pattern: str
+    """Name of the built-in pattern; empty for any other system."""
+    placement: dict[str, tuple[str, ...]]
+    """The nodes of each role."""
+    options: dict[str, Any]
+    """The options of the pattern."""
+    workload: str
+    """Name of the workload; empty for an imported history."""
+    workload_options: dict[str, Any]
+    quorum: int | None
+    """Number of members that a decision needs; None if the system has no quorums."""
+    leader_event: str | None
+    """Name of the event with which a node reports that it leads."""
+    stepped_down_event: str | None
+    """Name of the event with which a node reports that it no longer leads."""
+
+    # The times of the run.
+    timeout: float
+    """Timeout of an operation, in seconds."""
+    grace: float
+    """Length of the grace period, in seconds."""
+    load_end_ns: int
+    """End of the experiment's `duration`, and start of the grace period."""
+    end_ns: int
+    """End of the grace period."""
+
+    # The nodes.
+    tolerates_exits: bool = False
+    """Whether a node may exit on its own. chaosctl then restarts it."""
+    server_nodes: tuple[str, ...] = ()
+    """The databases and brokers of an application. They are chaosctl's own, and not under test."""
+    shares_database: bool = False
+    """Whether the nodes that serve clients have a database among `server_nodes`."""
+
+    # The protocol.
+    election_messages: tuple[str, ...] = ()
+    """Message types that serve only elections."""
+    message_captions: dict[str, str] = {}
+    """By message type: see `Message.caption`."""
+    event_captions: dict[str, str] = {}
+    periodic_messages: tuple[str, ...] = ()
+    """The types of heartbeats and polls."""
+    election_quorum: int | None = None
+    """Quorum of an election or of Paxos's phase 1; None if it equals `quorum`."""
+    members: tuple[str, ...] = ()
+    """The nodes that count towards a quorum; empty if all do."""
+    lingers: float = 0.0
+    """Seconds for which a minority may still serve after a partition starts, for example under a lease."""
+
+    # The clients and their data.
+    is_closed_loop: bool = False
+    """Whether each client sends as fast as it gets answers, without a rate or a script."""
+    is_scripted: bool = False
+    """Whether clients send only the operations of `workload.script`."""
+    states: dict[str, tuple[str, ...]] = {}
+    """For each state of a transaction or message, all states that may follow it."""
+    initial: Any = None
+    """The value of every object before the first operation."""
+    initial_by_key: dict[str, Any] = {}
+    """Exceptions to `initial`."""
+
+    # What may delay a correct system.
+    is_simulated: bool = False
+    """Whether the run was simulated, so that a busy machine cannot have delayed it."""
+    settle_needed_ns: int = 0
+    """How long the clients must be silent (`settle`) for the last write to reach all replicas; 0 if unknown."""
+    recovery: float = 0.0
+    """Seconds that the system may need to serve again after the last fault; 0 if unknown."""
+    extra_recovery_s: float = 0.0
+    """The part of `recovery` that is due to long timeouts, a slow network or slow disks."""
+    short_timeouts: tuple[str, ...] = ()
+    """Options whose timeouts are too short for the network."""
+    timeout_advice: str = ""
+    """A sentence for the user with better values for `short_timeouts`."""
+    is_lossy: bool = False
+    """Whether the network loses messages even when no fault is active."""
+    repairs_loss: bool = False
+    """Whether the transport sends a lost packet again, as TCP does, so that the loss does not cost a request."""
+
+    # What chaosctl can see, and what it may expect.
+    sees_messages: bool = True
+    """Whether the nodes' messages pass through chaosctl. Otherwise it sees only their connections."""
+    sees_disks: bool = False
+    """Whether chaosctl sees every sync of the nodes' data."""
+    knows_timeouts: bool = False
+    """Whether chaosctl knows the timeouts of the nodes, so that `recovery` is a tight bound."""
+    is_stepwise: bool = False
+    """Whether the faults ran one at a time, each followed by a wait for recovery."""
+    promises: tuple[str, ...] = ()
+    """The guarantees that `expect.promise` names, for a system that does not promise linearizability."""
+
+    def int_option(self, name: str) -> int | None:
+        """Return a whole-number option of the pattern or else of the workload; None if neither has it."""
+        value = self.options.get(name, self.workload_options.get(name))
+        return value if isinstance(value, int) else None
+
+    def initial_value(self, key: Any) -> Any:
+        """Return an object's value before the first operation, or None if it is unknown."""
+        return self.initial_by_key.get(str(key), self.initial)
+
+    @property
+    def votes_needed(self) -> int | None:
+        """Number of votes that an election needs; None if the system has no quorums."""
+        return self.quorum if self.election_quorum is None else self.election_quorum
