@@ -1,14 +1,14 @@
 """The path of one request through an application: its messages, and the faults that it met.
 
-An application consists of several services, such as an API, a database and a worker. Reports draw the path between
-them as a sequence diagram.
+Reports draw the path as a sequence diagram. For example, a client sends "POST /pay" to an API, the API sends INSERT and
+COMMIT to a database, and a fault loses the answer. That makes four *hops*.
 
 An *exchange* is a command with its answer, a whole transaction, or a delivery with its acknowledgement. If any message
 of an exchange carries the request's ID, all its messages belong to the request. So the INSERT that has the ID also
 brings in its BEGIN and COMMIT.
 
-Some work refers to the request only by another key, such as the number of a row, and is not found under load. A trial
-has the application to itself, so all its messages are known.
+Some work refers to the request only by another key, such as the number of a row, and is not found under load. A *trial*
+(`trials.py`) sends one request to an idle application, so all its messages are known.
 """
 
 import re
@@ -110,20 +110,6 @@ def _first_request_id(recording: Recording, failed: CheckResult | None) -> str |
     return next((str(attempt.key) for attempt in attempts if attempt.row.time > start_ns), None)
 
 
-def _flow(recording: Recording, request_id: str, messages: list["_Message"], trial: TrialRecord | None) -> RequestFlow:
-    if not messages:
-        return RequestFlow(request_id, steps=[], faults=[])
-    faults = _faults_of_request(Phases.of(recording).faults, messages)
-    names = _Names(recording, messages, second_messages=trial.second_messages if trial else [])
-    subjects = trial.symptom.subjects if trial and trial.symptom else []
-    wrong_tables = {re.split(r"[./]", subject)[-1] for subject in subjects}  # A label names no server and no schema.
-
-    hops = list(_hops_of(messages, faults, names, wrong_tables))
-    shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
-    steps: list[Step] = [*hops, *(fault for fault in faults if fault.row.occurrence not in shown_on_hops)]
-    return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
-
-
 # Finding the messages and faults of a request in the logs.
 
 
@@ -212,19 +198,39 @@ def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Messag
     return crashes[:1]
 
 
-# From messages to hops.
+# From messages to steps.
+
+
+def _flow(recording: Recording, request_id: str, messages: list[_Message], trial: TrialRecord | None) -> RequestFlow:
+    """Turn each message into a hop, and add the faults that no hop shows."""
+    if not messages:
+        return RequestFlow(request_id, steps=[], faults=[])
+    faults = _faults_of_request(Phases.of(recording).faults, messages)
+    hops = list(_hops_of(messages, faults, _Names(recording, messages, trial), _wrong_tables(trial)))
+
+    shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
+    other_faults = [fault for fault in faults if fault.row.occurrence not in shown_on_hops]
+    steps: list[Step] = [*hops, *other_faults]
+    return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
+
+
+def _wrong_tables(trial: TrialRecord | None) -> set[str]:
+    """Return the tables that a trial has left wrong, as labels name them: without their server and schema."""
+    if trial is None or trial.symptom is None:
+        return set()
+    return {re.split(r"[./]", subject)[-1] for subject in trial.symptom.subjects}
 
 
 class _Names:
     """Names the ends of messages after their services.
 
-    In a race, a fault holds one request in a program while a second overtakes it. The diagram must keep the two apart,
-    so that program is called "first" or "second", after the request that a message belongs to.
+    Some trials are *races*: a fault holds one request in a program while a second overtakes it. To keep the two apart,
+    that program is called "first" or "second", after the request that a message belongs to.
     """
 
-    def __init__(self, recording: Recording, messages: Sequence[_Message], second_messages: Iterable[int]) -> None:
+    def __init__(self, recording: Recording, messages: Sequence[_Message], trial: TrialRecord | None) -> None:
         self._services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
-        self._second_messages = set(second_messages)
+        self._second_messages = set(trial.second_messages if trial else ())
         held = next((message.sent for message in messages if message.fault_occurrences), None)
         self._racing_service = self._services.get(held.process) if held and self._second_messages else None
 
@@ -238,13 +244,14 @@ class _Names:
 def _hops_of(
     messages: Sequence[_Message], faults: Sequence[FaultPeriod], names: _Names, wrong_tables: set[str]
 ) -> Iterator[Hop]:
-    first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By sender, receiver and type of message.
+    first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By kind of message.
     for message in messages:
         sent = message.sent
         sender = names.of(sent.process, sent)
         receiver = names.of(sent.dest, sent)
-        is_first = (sender, receiver, sent.type) not in first_exchanges
-        first_exchange = first_exchanges.setdefault((sender, receiver, sent.type), _exchange_of(sent))
+        kind = (sender, receiver, sent.type)
+        is_first_of_kind = kind not in first_exchanges
+        first_exchange = first_exchanges.setdefault(kind, _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
         yield Hop(
             start_ns=sent.time,
@@ -257,7 +264,7 @@ def _hops_of(
             fault=next((fault.row for fault in faults if fault.row.occurrence in message.fault_occurrences), None),
             is_repeated=first_exchange != _exchange_of(sent) and follows_fault,
             is_routine=_is_routine(message),
-            is_clue=is_first and not wrong_tables.isdisjoint(sent.type.split()),
+            is_clue=is_first_of_kind and not wrong_tables.isdisjoint(sent.type.split()),
         )
 
 
