@@ -44,17 +44,21 @@ from chaosctl.analysis.history.visibility.accesses import (
 
 
 def compare_key_value(recording: Recording) -> Visibility:
-    """Compare the reads of a key-value store with its `write` and `cas` operations.
-
-    A write is not lost if the store's promise allows its absence.
-    """
+    """Compare the reads of a key-value store with its `write` and `cas` operations."""
     writes, reads = split_key_value(recording)
     visibility = _with_reported_losses(recording, _compare_values(recording, writes, reads))
+    # A write is not lost if the store's promise allows its absence.
     if "cache" in recording.info.promises:
         visibility.lost = set()
     elif "eventual" in recording.info.promises:
         visibility.lost = {write for _read, write in eventually_lost(recording, writes, reads)}
     return visibility
+
+
+def compare_register_transactions(recording: Recording) -> Visibility:
+    """Compare the reads within transactions with their writes."""
+    writes, reads = split_transactions(recording, siblings_of)
+    return _compare_values(recording, writes, reads)
 
 
 def split_key_value(recording: Recording) -> tuple[list[Write], list[Read]]:
@@ -70,35 +74,6 @@ def split_key_value(recording: Recording) -> tuple[list[Write], list[Read]]:
             key, answer = call.result
             reads.append(Read(call, str(key), siblings_of(answer)))
     return writes, reads
-
-
-def eventually_lost(recording: Recording, writes: list[Write], reads: list[Read]) -> Iterator[tuple[Read, Write]]:
-    """Yield each final read with the acknowledged writes that even an eventually consistent store must not miss.
-
-    Those are certainly newer than every write of the value that the read returned. If it found nothing, all are. Of
-    writes through different nodes, the store may let any win, unless the nodes share a database, which has one order.
-    """
-
-    def must_replace(write: Write, winner: Write) -> bool:
-        has_one_order = recording.info.shares_database or write.call.last.node == winner.call.last.node
-        return has_one_order and write.invocation_index > winner.ack_index
-
-    possible_writes: defaultdict[tuple[str, Hashable], list[Write]] = defaultdict(list)  # By key and value.
-    for write in writes:
-        if write.call.outcome != "fail":
-            possible_writes[write.key, write.value].append(write)
-    acknowledged = acknowledged_by_key(writes)
-    for read in (read for read in reads if read.call.invoked.final):
-        winners = [write for value in read.values for write in possible_writes[read.key, hashable(value)]]
-        for write in acknowledged[read.key]:
-            if all(must_replace(write, winner) for winner in reversed(winners)):
-                yield read, write
-
-
-def compare_register_transactions(recording: Recording) -> Visibility:
-    """Compare the reads within transactions with their writes."""
-    writes, reads = split_transactions(recording, siblings_of)
-    return _compare_values(recording, writes, reads)
 
 
 def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
@@ -130,6 +105,35 @@ def _fill_in_missed(writes: list[Write], reads: list[Read]) -> None:
         read.missed = [write for write in later_writes if write.invocation_index > newest_ack_index]
         if read.missed:
             read.oldest_hidden = next((write for write in key_writes if write.value not in returned_values), None)
+
+
+def eventually_lost(recording: Recording, writes: list[Write], reads: list[Read]) -> Iterator[tuple[Read, Write]]:
+    """Yield each final read with the acknowledged writes that even an eventually consistent store must not miss.
+
+    Such a store keeps the order of writes only within one node, or within a database that all its nodes share:
+
+        write 1 at n1, ok     write 2 at n1, ok     final read returns 1      2 is lost
+        write 1 at n1, ok     write 2 at n2, ok     final read returns 1      allowed: either write may win
+    """
+
+    def is_newer(write: Write, other: Write) -> bool:
+        has_one_order = recording.info.shares_database or write.call.last.node == other.call.last.node
+        return has_one_order and write.invocation_index > other.ack_index
+
+    possible_writes: defaultdict[tuple[str, Hashable], list[Write]] = defaultdict(list)  # By key and value.
+    for write in writes:
+        if write.call.outcome != "fail":
+            possible_writes[write.key, write.value].append(write)
+    acknowledged = acknowledged_by_key(writes)
+    for read in (read for read in reads if read.call.invoked.final):
+        # The writes whose value the read returned. If it found nothing, there are none, and every write is lost.
+        sources = [write for value in read.values for write in possible_writes[read.key, hashable(value)]]
+        for write in acknowledged[read.key]:
+            if all(is_newer(write, source) for source in reversed(sources)):
+                yield read, write
+
+
+# What the nodes report.
 
 
 def _with_reported_losses(recording: Recording, visibility: Visibility) -> Visibility:
