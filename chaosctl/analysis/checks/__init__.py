@@ -116,10 +116,10 @@ CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
     "leader-workers": {
         "no-task-lost": "chaosctl.analysis.checks.consensus.tasks:NoTaskLost",
         "one-effect-a-task": "chaosctl.analysis.checks.consensus.tasks:OneEffectATask",
-        "obedience": "chaosctl.analysis.checks.consensus.tasks:Obedience",
-        "manual-means-manual": "chaosctl.analysis.checks.consensus.tasks:ManualMeansManual",
-        "one-leader-serves": "chaosctl.analysis.checks.consensus.tasks:OneLeaderServes",
-        "recovery-point": "chaosctl.analysis.checks.consensus.tasks:RecoveryPoint",
+        "obedience": "chaosctl.analysis.checks.consensus.failovers:Obedience",
+        "manual-means-manual": "chaosctl.analysis.checks.consensus.failovers:ManualMeansManual",
+        "one-leader-serves": "chaosctl.analysis.checks.consensus.failovers:OneLeaderServes",
+        "recovery-point": "chaosctl.analysis.checks.consensus.failovers:RecoveryPoint",
     },
     "split-brain": {
         "acknowledged-kept": "chaosctl.analysis.checks.consistency.account:AcknowledgedKept",

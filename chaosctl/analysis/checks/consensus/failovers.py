@@ -1,0 +1,171 @@
+"""Checks that failovers are orderly, in a system whose leader hands tasks to workers.
+
+In a *failover*, a new leader takes over. Each leader has a higher *epoch* than the one before. The old leader must then
+have no effect any more, and the new one must know what clients were told:
+
+    n1 leads epoch 1, and answers task 7
+    n2 begins to lead epoch 2 with no completed task       violates `recovery-point`
+    a worker follows n2, and then starts a task of n1      violates `obedience`
+    n2 answers task 8, and then n1 serves the new task 9   violates `one-leader-serves`
+"""
+
+from bisect import bisect_left
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.analysis.checks.consensus.tasks import TaskId
+from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
+from chaosctl.analysis.checks.needs import Reported, Sent, Succeeded
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.event_types.consensus import Obeyed, Promoted, Serving, TaskFinished, TaskStarted
+from chaosctl.analysis.history.events import events_of, group_by_node
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
+from chaosctl.analysis.verdict.machine import time_lost_ns
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+
+
+class Obedience:
+    """A worker starts no task of a leader whose epoch is lower than one it has seen."""
+
+    needs = (Reported("started"),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        events = events_of(recording, Obeyed, TaskStarted)
+        for node, worker_events in group_by_node(events).items():
+            highest = worker_events[0]
+            for event in worker_events:
+                if event.epoch > highest.epoch:
+                    highest = event
+                elif event.epoch < highest.epoch and isinstance(event, TaskStarted):
+                    return violated(
+                        f"{node} started a task of epoch {event.epoch} after it had followed epoch {highest.epoch}.",
+                        event_evidence(highest, f"followed epoch {highest.epoch}"),
+                        event_evidence(event, f"started task {event.task} of epoch {event.epoch}"),
+                    )
+        return passed("No worker ran a task of an old leader.", acts=len(events))
+
+
+class ManualMeansManual:
+    """With a manual switch, no node is promoted without a command, and each command promotes once."""
+
+    needs = (Sent(),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if recording.info.options.get("switch") != "manual":
+            return passed("Nodes may take over automatically in this experiment.")
+
+        commands = [fault for fault in recording.faults if fault.kind == "operator" and fault.phase == "applied"]
+        promotions: Counter[str] = Counter()
+        for event in events_of(recording, Promoted):
+            promotions[event.node] += 1
+            command_count = sum(event.node in command.targets and command.time <= event.time for command in commands)
+            if promotions[event.node] > command_count:
+                why = f"{event.node} became leader, but no operator had promoted it."
+                return violated(why, event_evidence(event, f"became leader of epoch {event.epoch}"))
+        return passed("No node became leader unless an operator had promoted it.", promoted=promotions.total())
+
+
+class OneLeaderServes:
+    """Once a leader has completed a task, no later task runs for a leader of a lower epoch."""
+
+    needs = (Reported("finished"), Succeeded("task"))
+
+    def judge(self, recording: Recording) -> CheckResult:
+        tasks = list(_served_tasks(recording))
+        submissions = Counter(call.invoked.value for call in calls_of(recording, "task"))
+        for highest, task in _pair_with_highest_epoch_before(tasks):
+            # If a client sent the task before, an old leader may rightly have completed it back then.
+            is_new = submissions[task.call.invoked.value] == 1
+            if is_new and task.finish.epoch < highest.finish.epoch:
+                why = (
+                    f"{task.finish.node} completed a task of epoch {task.finish.epoch} after"
+                    f" {highest.finish.node} had completed one of epoch {highest.finish.epoch}."
+                )
+                return violated(why, *highest.evidence(), *task.evidence())
+        return passed("No old leader completed a task.", served=len(tasks))
+
+
+class RecoveryPoint:
+    """A new leader knows every task that clients have an answer for."""
+
+    needs = (Reported("serving"), Sent("task"))
+
+    def judge(self, recording: Recording) -> CheckResult:
+        answers = sorted((call.last for call in successful_calls(recording, "task")), key=attrgetter("time"))
+        leaders = events_of(recording, Serving)
+        first_answers: dict[int, Operation] = {}  # By task.
+        for answer in answers:
+            first_answers.setdefault(int(answer.value["task"]), answer)
+        answered_ns = [answer.time for answer in first_answers.values()]
+
+        for leader in leaders:
+            answered_count = bisect_left(answered_ns, leader.time)
+            if leader.done >= answered_count:
+                continue
+
+            earlier = [answer for answer in answers if answer.time < leader.time]
+            finding = _report_forgotten_tasks(leader, earlier[-1], answered_count)
+
+            # The time of an event is when the runner read it. On a busy machine, that may be after answers that really
+            # came later. The leader's count covers the first `done` answers, so the next one is the first in question.
+            # If the machine lost all the time between that answer and the event, their order is uncertain.
+            first_unknown_ns = answered_ns[leader.done]
+            may_be_late = time_lost_ns(recording, first_unknown_ns, leader.time) >= leader.time - first_unknown_ns
+            return suspected_on_busy_machine(finding, recording) if may_be_late else finding
+        return passed("Every new leader knew all answered tasks.", served=len(leaders))
+
+
+class _ServedTask(NamedTuple):
+    """An answered task, with its completion of the highest epoch before the answer."""
+
+    call: Call
+    finish: TaskFinished
+
+    def evidence(self) -> list[Evidence]:
+        return [
+            operation_evidence(self.call.invoked, f"a client sent task {self.call.invoked.value}"),
+            event_evidence(self.finish, f"completed it in epoch {self.finish.epoch}"),
+            operation_evidence(self.call.last, "it was answered"),
+        ]
+
+
+def _served_tasks(recording: Recording) -> Iterator[_ServedTask]:
+    finishes: defaultdict[TaskId, list[TaskFinished]] = defaultdict(list)
+    for event in events_of(recording, TaskFinished):
+        finishes[str(event.task)].append(event)
+    for call in successful_calls(recording, "task"):
+        completions = finishes[str(call.invoked.value)]
+        earlier = [event for event in completions if event.time <= call.last.time]
+        if earlier:
+            yield _ServedTask(call, max(earlier, key=attrgetter("epoch")))
+
+
+def _pair_with_highest_epoch_before(tasks: list[_ServedTask]) -> Iterator[tuple[_ServedTask, _ServedTask]]:
+    """Yield (highest, task), where `highest` has the highest epoch of those that were answered before `task` was sent.
+
+    The order comes from the clients' history, because events of different nodes have no reliable order.
+    """
+    by_answer = deque(sorted(tasks, key=lambda task: task.call.last.time))
+    highest: _ServedTask | None = None
+    for task in sorted(tasks, key=lambda task: task.call.invoked.time):
+        while by_answer[0].call.last.time < task.call.invoked.time:  # It stops at `task` itself, if not before.
+            earlier = by_answer.popleft()
+            if highest is None or earlier.finish.epoch > highest.finish.epoch:
+                highest = earlier
+        if highest:
+            yield highest, task
+
+
+def _report_forgotten_tasks(leader: Serving, newest_answer: Operation, answered_count: int) -> CheckResult:
+    """Report a leader that began with fewer completed tasks than clients had answers for."""
+    answer_text = f"task {newest_answer.value['task']} was answered, the newest of {answered_count},"
+    return violated(
+        f"New leader {leader.node} knew {leader.done} completed tasks, but clients had answers for {answered_count}.",
+        operation_evidence(newest_answer, answer_text),
+        event_evidence(leader, f"began to lead epoch {leader.epoch} with {leader.done} completed tasks"),
+        lost=answered_count - leader.done,
+    )
