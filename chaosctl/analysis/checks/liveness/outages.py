@@ -1,0 +1,160 @@
+"""Judges a system that does not serve again after the last fault, for the check `progress`.
+
+After the last fault, the runner waits up to `recovery_timeout` for every node to serve again. If it gives up, it
+records the event `NotRecovered`. The system or the experiment may be to blame for such an *outage*. Say that writes
+through n1 still time out then:
+
+    the rest of the run shows                       result
+    answers usually took over half the timeout      unknown: raise the timeout
+    many requests timed out before any fault        unknown: lower the rate
+    no sign that a healthy system serves writes     unknown
+    no write ever got an answer                     unknown, and marked as a possible bug
+    few attempts on a network that loses messages   unknown, and marked as a possible bug
+    none of these                                   overdue: it fails if the system had enough time to recover
+"""
+
+from statistics import median
+
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, UnservedOperation
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import (
+    EXTENSION_FACTOR,
+    MAX_ERROR_CHARS,
+    SLOW_SYSTEM_HEADROOM,
+    load_key,
+    timeout_advice,
+)
+from chaosctl.analysis.verdict.liveness import as_suspected
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue, untested
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+MAX_SHOWN_OPERATIONS = 6
+
+MIN_LOSSY_ATTEMPTS = 30
+"""On a network that always loses messages, fewer attempts in a row may all fail by chance."""
+
+MAX_TIMEOUT_SHARE = 0.1
+"""If a larger share of operations times out before the first fault, the service is overloaded."""
+
+
+def find_outage(recording: Recording) -> CheckResult | None:
+    """Judge the operations that still failed when the runner gave up waiting. Return None if the system recovered."""
+    outages = events_of(recording, NotRecovered)
+    if not outages:
+        return None
+    outage = outages[0]
+    # An operation is *required* if the run shows that a healthy system serves it. Those come first.
+    unserved = sorted(outage.unserved, key=lambda operation: not operation.is_required)
+    worst = unserved[0]
+    why = _outage_text(recording, outage, worst)
+    evidence = [
+        Evidence(f"{operation.kind} through {operation.node}: {operation.error[:MAX_ERROR_CHARS]}")
+        for operation in unserved[:MAX_SHOWN_OPERATIONS]
+    ]
+
+    if advice := _tight_timeout_advice(recording) or _overload_advice(recording):
+        return untested(f"{why} {advice}", *evidence)
+    if not worst.is_required:
+        return untested(f"{why} {_longer_wait_advice(outage)}", *evidence)
+    if _always_timed_out(recording, worst):
+        return as_suspected(untested(why, *evidence), recording.info.timeout_advice or timeout_advice(recording))
+    if _may_have_lost_each_attempt(recording, outage, worst):
+        advice = f"The network may have lost each attempt. {_longer_wait_advice(outage)}"
+        return as_suspected(untested(why, *evidence), advice)
+
+    return overdue(
+        f"{why} {_longer_wait_advice(outage)}" if worst.symptom == "fails" else why,
+        *evidence,
+        since_ns=outage.since_ns,
+        until_ns=outage.until_ns,
+        # A database or broker that is still down excuses the system. One of its own nodes does not.
+        waits_for=recording.info.server_nodes,
+        # `recovery_timeout` is generous, so half of it is enough, even if a busy machine took the rest.
+        needs_ns=outage.timeout_ns // 2,
+    )
+
+
+# Signs that even a healthy system could not have served the clients.
+
+
+def _tight_timeout_advice(recording: Recording) -> str | None:
+    """Return advice if a usual answer takes more than half of the clients' timeout.
+
+    The slower answers then miss the timeout, so many operations fail even without a fault.
+    """
+    latencies_ms = [
+        (call.last.time - call.invoked.time) / NS_PER_MS for call in calls_of(recording) if call.outcome == "ok"
+    ]
+    if not latencies_ms:
+        return None
+    usual_ms = median(latencies_ms)
+    timeout_ms = recording.info.timeout * 1000
+    if usual_ms <= timeout_ms / 2:
+        return None
+    return (
+        f'An answer usually took {usual_ms:.0f} ms. Set workload.timeout = "{SLOW_SYSTEM_HEADROOM * usual_ms:.0f}ms".'
+    )
+
+
+def _overload_advice(recording: Recording) -> str | None:
+    """Return advice if the system could not keep up with its clients even before the first fault.
+
+    This is only for a system whose messages chaosctl does not see. There, a queued request looks like an ignored one.
+    """
+    faults_start_ns = Phases.of(recording).faults_start_ns
+    if recording.info.sees_messages or faults_start_ns is None:
+        return None
+    # Before time 0 the nodes are still starting, so those calls do not count.
+    calls = [call for call in calls_of(recording) if 0 < call.ended_ns < faults_start_ns]
+    timeouts = sum(call.error == "net-timeout" for call in calls)
+    if timeouts <= MAX_TIMEOUT_SHARE * len(calls):
+        return None
+    return f"Before any fault, {timeouts} of {len(calls)} operations timed out. Reduce {load_key(recording)}."
+
+
+def _always_timed_out(recording: Recording, operation: UnservedOperation) -> bool:
+    """Return whether it timed out, and no call of its kind got an answer. If the history has none, all calls count."""
+    calls = calls_of(recording, operation.kind) or calls_of(recording)
+    return operation.error == "net-timeout" and not any(call.is_answered for call in calls)
+
+
+def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, operation: UnservedOperation) -> bool:
+    """Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait."""
+    info = recording.info
+    had_few_attempts = outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * info.timeout * NS_PER_S
+    return operation.error == "net-timeout" and info.is_lossy and not info.repairs_loss and had_few_attempts
+
+
+# Wording.
+
+
+def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOperation) -> str:
+    """Describe the worst operation, with all nodes that fail it alike: "n1, n2 did not serve write, although ..."."""
+    alike = [other for other in outage.unserved if other.kind == worst.kind and other.is_required == worst.is_required]
+    nodes = ", ".join(dict.fromkeys(other.node for other in alike if other.key == worst.key))
+    operation_name = f"the final {worst.kind}" if worst.is_final else worst.kind
+    text = {
+        "fails": f"{nodes} did not serve {operation_name}" + (f" for key {worst.key}" if worst.key else ""),
+        "refuses": f"{nodes} refused every {worst.kind}",
+        "exits": f"{nodes} kept exiting with an error",
+    }[worst.symptom]
+
+    # A stepwise run applies one fault at a time and waits for the recovery after each, so we know which one it was.
+    earlier_faults = [fault.row for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]
+    if recording.info.is_stepwise and earlier_faults:
+        text += f" after {earlier_faults[-1].name}"
+
+    waited_s = (outage.until_ns - outage.since_ns) / NS_PER_S
+    text += f", although chaosctl waited {waited_s:.1f} s with no fault active."
+    if outage.was_stuck:
+        return f"{text} It was stuck until restarted."
+    was_restarted = any(event.time >= outage.until_ns for event in events_of(recording, ProgramsRestarted))
+    return f"{text} A restart did not help." if was_restarted else text
+
+
+def _longer_wait_advice(outage: NotRecovered) -> str:
+    suggested_s = max(1, round(EXTENSION_FACTOR * outage.timeout_ns / NS_PER_S))
+    return f'If it needs longer, set recovery_timeout = "{suggested_s}s".'
