@@ -7,7 +7,7 @@ without anomalies passes only if its reads gave the check something to compare.
 
 from chaosctl.analysis.checks.evidence import caller_name, count_text
 from chaosctl.analysis.checks.isolation.cycles import cycles_of
-from chaosctl.analysis.checks.isolation.graph import IS_RW, EdgeKind
+from chaosctl.analysis.checks.isolation.graph import RW_KINDS, EdgeKind
 from chaosctl.analysis.checks.isolation.inference import Anomaly, Inference
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.checks.isolation.list_append import ListAppend
@@ -79,7 +79,7 @@ class Isolation:
     def _judge_without_anomalies(self, recording: Recording, inference: Inference) -> CheckResult:
         """Pass, unless the history could not have shown an anomaly or the graph lacks some of its edges."""
         committed = sum(txn.outcome == "ok" for txn in inference.txns)
-        edge_count = sum(map(len, inference.graph.outgoing))
+        edge_count = inference.graph.edge_count
         if not inference.read_count:
             why = "No transaction read a key that it had not written itself. Add such reads."
             return too_few_operations(recording, why)
@@ -156,6 +156,6 @@ def _edge_label(kind: EdgeKind) -> str:
     """Return ww, wr, rw or time."""
     if kind is EdgeKind.ORDER:
         return "time"
-    if kind is EdgeKind.CONFLICT or IS_RW[kind]:
+    if kind is EdgeKind.CONFLICT or kind in RW_KINDS:
         return "rw"
     return "wr" if kind is EdgeKind.WR else "ww"

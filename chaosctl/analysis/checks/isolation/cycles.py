@@ -15,28 +15,23 @@ linear time whether a type of cycle exists. To find a short example for the repo
 budget. It goes on until it has at least one cycle, so the budget never changes a verdict.
 """
 
-from bisect import bisect_right
-from collections import defaultdict, deque
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
 from chaosctl.analysis.checks.isolation.graph import (
-    IS_RW,
-    KIND_BITS,
-    KIND_MASK,
     RW_BY_ORDER,
+    RW_KINDS,
     WW_BY_ORDER,
     Edge,
     EdgeKind,
     Graph,
-    View,
     kinds_up_to,
 )
 from chaosctl.analysis.checks.isolation.inference import Anomaly
 from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.txns import TxnNumber
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.checks.isolation.view import PathFinder, View
 
 MAX_VISITED_EDGES = 1_000_000
 """Budget for one type of cycle, shared by its components."""
@@ -59,21 +54,19 @@ def cycles_of(graph: Graph, level: Level) -> list[Anomaly]:
         return []
 
     anomalies: list[Anomaly] = []
-    unreported_names = set(level.forbids)
-    reported_txns: set[TxnNumber] = set()
+    sought_names = set(level.forbids)  # A type that a weaker order has shown is not sought again.
+    reported_txns: set[TxnNumber] = set()  # One anomaly causes less severe cycles around it, which we leave out.
     for order in level.orders:
         for cycle_type in _cycle_types(order):
-            if cycle_type.name not in unreported_names:
+            if cycle_type.name not in sought_names:
                 continue
             view = cycle_type.view(graph, suspects)
-            # One anomaly usually causes further, less severe cycles around it. So each component is reported once.
             components = [component for component in view.components() if reported_txns.isdisjoint(component)]
             reported_txns.update(*components)
 
-            examples = _example_anomalies(graph, cycle_type, components[:MAX_COMPONENTS])
-            if examples:
+            if examples := _example_anomalies(graph, cycle_type, components[:MAX_COMPONENTS]):
                 anomalies += examples
-                unreported_names.remove(cycle_type.name)
+                sought_names.remove(cycle_type.name)
     return anomalies
 
 
@@ -102,7 +95,10 @@ class _CycleType:
 
 
 def _cycle_types(order: Order) -> list[_CycleType]:
-    """Return the types of cycle, most severe first. The search for G-single also finds G-nonadjacent."""
+    """Return the types of cycle, most severe first.
+
+    G-nonadjacent has no row: components cannot tell one rw edge from several, so the search for G-single finds both.
+    """
     ww = kinds_up_to(order, WW_BY_ORDER)
     ww_wr = (*ww, EdgeKind.WR)
     rw = kinds_up_to(order, RW_BY_ORDER)
@@ -114,6 +110,9 @@ def _cycle_types(order: Order) -> list[_CycleType]:
         _CycleType("G-SI", order, kinds=(*ww_wr, *rw, *conflict), required=conflict, nonadjacent_rw=True),
         _CycleType("G2-item", order, kinds=(*ww_wr, *rw), required=rw),
     ]
+
+
+# A short example of each type.
 
 
 def _example_anomalies(graph: Graph, cycle_type: _CycleType, components: list[list[TxnNumber]]) -> list[Anomaly]:
@@ -133,10 +132,9 @@ def _example_anomalies(graph: Graph, cycle_type: _CycleType, components: list[li
 
 
 def _example_cycle(graph: Graph, cycle_type: _CycleType, component: list[TxnNumber], budget: int) -> list[Edge] | None:
-    """Return a short cycle of this type within one component."""
     if cycle_type.nonadjacent_rw:
         # First try without a second rw edge, since G-single is the more severe anomaly.
-        without_rw = View(graph, component, [kind for kind in cycle_type.kinds if not IS_RW[kind]], cycle_type.order)
+        without_rw = View(graph, component, set(cycle_type.kinds) - RW_KINDS, cycle_type.order)
         if cycle := _shortest_cycle(without_rw, cycle_type, budget, must_find=False):
             return cycle
     return _shortest_cycle(cycle_type.view(graph, component), cycle_type, budget, must_find=True)
@@ -147,10 +145,11 @@ def _shortest_cycle(view: View, cycle_type: _CycleType, budget: int, *, must_fin
 
     With `must_find`, the search exceeds its budget until it has found one.
     """
-    paths = _PathFinder(view)
+    paths = PathFinder(view)
     shortest_so_far: list[Edge] | None = None
-    for edge in view.edges(cycle_type.required):
-        if paths.visited_count > budget and (shortest_so_far is not None or not must_find):
+    for edge in _likeliest_first(view, cycle_type.required):
+        may_give_up = shortest_so_far is not None or not must_find
+        if may_give_up and paths.visited_count > budget:
             break
         # To beat a cycle of 5 edges, the new one may have 4: the required edge and a path of 3.
         max_length = None if shortest_so_far is None else len(shortest_so_far) - 2
@@ -161,12 +160,22 @@ def _shortest_cycle(view: View, cycle_type: _CycleType, budget: int, *, must_fin
     return shortest_so_far
 
 
+def _likeliest_first(view: View, kinds: Collection[EdgeKind]) -> list[Edge]:
+    """Return the edges of these kinds, those that point furthest back in time first. A cycle needs such an edge."""
+    txns = view.graph.txns
+    edges = {edge for number in view.txn_numbers for edge in view.edges_from(number, kinds)}
+    return sorted(edges, key=lambda edge: (txns[edge.after].end_row - txns[edge.before].begin_row, edge))
+
+
+# The name of a cycle.
+
+
 def _classify(cycle: list[Edge]) -> str:
     """Return the name of a cycle, by the rules in the module's docstring."""
     kinds = [edge.kind for edge in cycle]
     if EdgeKind.CONFLICT in kinds:
         return "G-SI"
-    is_rw = [IS_RW[kind] for kind in kinds]
+    is_rw = [kind in RW_KINDS for kind in kinds]
     if not any(is_rw):
         return "G1c" if EdgeKind.WR in kinds else "G0"
     if sum(is_rw) == 1:
@@ -181,123 +190,8 @@ def _is_lost_update(graph: Graph, cycle: list[Edge]) -> bool:
     if len(cycle) != 2 or any(edge.kind not in (EdgeKind.WW, *missed_write_kinds) for edge in cycle):
         return False
     for updater, other, kind in cycle:
-        saw_no_write = kind in missed_write_kinds and updater not in graph.successors(other, EdgeKind.WR)
-        if saw_no_write and graph.txns[updater].updated_keys() & graph.txns[other].written_keys():
+        read_from_other = updater in graph.successors(other, {EdgeKind.WR})
+        shared_keys = graph.txns[updater].updated_keys() & graph.txns[other].written_keys()
+        if kind in missed_write_kinds and shared_keys and not read_from_other:
             return True
     return False
-
-
-# Shortest paths, for the examples.
-
-
-_Hop = tuple[TxnNumber, EdgeKind]
-"""The next transaction on a path, and the kind of edge that leads to it."""
-
-_SearchNode = tuple[TxnNumber, bool]
-"""A transaction, and whether the path must not leave it by an rw edge."""
-
-_Parents = dict[_SearchNode, tuple[_SearchNode, EdgeKind] | None]
-"""From where, and by which kind of edge, the search first reached each node. None for the start."""
-
-_SuffixStarts = dict[int | None, int]
-"""Where the visited suffix begins. Session order has one suffix per process. Real time has a single one, under None."""
-
-
-class _PathFinder:
-    """Breadth-first search in a view. `visited_count` counts the work of all searches, for the caller's budget.
-
-    A `View` is a part of the graph of transactions. Snapshot isolation allows cycles with two rw edges in a row, so a
-    view can rule such paths out.
-
-    Besides the stored edges, a path may follow the order in time: from a transaction to any that began after it had
-    ended. Those edges are not stored, because there are O(n²) of them. But if we list the transactions in order of
-    invocation, the successors in time of each one are a suffix of that list:
-
-        T0  T1  T2  T3  T4  T5
-                        ------      began after T2 had ended
-                --------------      began after T0 had ended
-
-    A search that has followed these edges from T2 has already reached T4 and T5. From T0 it needs to add only T2 and
-    T3. So the search remembers where the visited suffix begins, and takes linear time.
-    """
-
-    def __init__(self, view: View) -> None:
-        self.view = view
-        self.visited_count = 0
-        txns = view.graph.txns
-        self._begin_rows = [txns[number].begin_row for number in view.txn_numbers]
-        self._sessions: dict[int, list[TxnNumber]] = defaultdict(list)
-        """The transactions of each client process, in order of invocation."""
-        for number in view.txn_numbers:
-            self._sessions[txns[number].process].append(number)
-
-    def way_back(self, edge: Edge, max_length: int | None) -> list[Edge] | None:
-        """Return a shortest path of at most `max_length` edges that closes `edge` to a cycle, or None.
-
-        If `edge` is rw, and the view rules out two in a row, the path may neither start nor end with one.
-        """
-        view = self.view
-        start = (edge.after, IS_RW[edge.kind] and view.nonadjacent_rw)
-        parents: _Parents = {start: None}
-        queue = deque([(start, 0)])
-        suffix_starts: _SuffixStarts = {}
-
-        while queue:
-            current, length = queue.popleft()
-            number, came_by_rw = current
-            clashes_with_closing_edge = came_by_rw and IS_RW[edge.kind]
-            if number == edge.before and not clashes_with_closing_edge:
-                return _path_to(parents, current)
-            if length == max_length:
-                continue
-
-            hops = self._dependents(number, allow_rw=not came_by_rw)
-            hops += [(later, EdgeKind.ORDER) for later in self._take_successors_in_time(number, suffix_starts)]
-            self.visited_count += len(hops) + 1
-            for successor, kind in hops:
-                following = (successor, view.nonadjacent_rw and IS_RW[kind])
-                if following not in parents:
-                    parents[following] = (current, kind)
-                    queue.append((following, length + 1))
-        return None
-
-    def _dependents(self, number: TxnNumber, *, allow_rw: bool) -> list[_Hop]:
-        """Return the hops along a transaction's stored edges."""
-        return [
-            (edge >> KIND_BITS, EdgeKind(edge & KIND_MASK))
-            for edge in self.view.edges_from(number)
-            if allow_rw or not IS_RW[edge & KIND_MASK]
-        ]
-
-    def _take_successors_in_time(self, number: TxnNumber, suffix_starts: _SuffixStarts) -> list[TxnNumber]:
-        """Return the transactions after this one in the view's order that no earlier call has returned.
-
-        Updates `suffix_starts`. A transaction without a successful answer has no known end, and so no successors.
-        """
-        txn = self.view.graph.txns[number]
-        if self.view.order is Order.NONE or txn.end_row == END_OF_TIME:
-            return []
-
-        if self.view.order is Order.REALTIME:
-            process = None
-            txn_numbers = self.view.txn_numbers
-            start = bisect_right(self._begin_rows, txn.end_row)
-        else:
-            process = txn.process
-            txn_numbers = self._sessions[txn.process]
-            start = bisect_right(txn_numbers, number)
-
-        end = suffix_starts.get(process, len(txn_numbers))
-        suffix_starts[process] = min(start, end)
-        return txn_numbers[start:end]
-
-
-def _path_to(parents: _Parents, current: _SearchNode) -> list[Edge]:
-    """Follow the parents back to the start, and return the path from there."""
-    path = []
-    while (parent := parents[current]) is not None:
-        after, _ = current
-        current, kind = parent
-        before, _ = current
-        path.append(Edge(before, after, kind))
-    return path[::-1]

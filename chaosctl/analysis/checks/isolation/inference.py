@@ -22,6 +22,12 @@ from chaosctl.analysis.checks.isolation.graph import Edge, EdgeKind, Graph
 from chaosctl.analysis.checks.isolation.levels import MEANINGS, SUFFIXES, Order
 from chaosctl.analysis.checks.isolation.txns import Key, Txn, TxnNumber
 
+MAX_EDGES_PER_KEY = 3_000_000
+"""Limit on the rw edges from the readers of one version to all writers that may have replaced it.
+
+Their number is readers times writers. Above the limit, the inference links only one of the writers.
+"""
+
 Updaters = dict[tuple[Key, Hashable], list[TxnNumber]]
 """By key and version, the transactions that read this version and replaced it."""
 
@@ -81,7 +87,7 @@ class Inference(ABC):
         self.read_count = 0
         """Number of reads that were compared."""
         self.has_dropped_edges = False
-        """Whether a key had more edges than `graph.MAX_EDGES_PER_KEY`. The check can then fail, but not pass."""
+        """Whether a key had more edges than MAX_EDGES_PER_KEY. The check can then fail, but not pass."""
         self.is_too_large_to_saturate = False
         """Whether the edges that follow only from several reads together (`saturation`) were not searched for."""
 

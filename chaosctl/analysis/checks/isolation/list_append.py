@@ -21,8 +21,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from chaosctl.analysis.checks.evidence import value_text
-from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind
-from chaosctl.analysis.checks.isolation.inference import Inference, Updaters, read_phrase
+from chaosctl.analysis.checks.isolation.graph import Edge, EdgeKind
+from chaosctl.analysis.checks.isolation.inference import MAX_EDGES_PER_KEY, Inference, Updaters, read_phrase
 from chaosctl.analysis.checks.isolation.levels import Level
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
 from chaosctl.analysis.checks.values import SELF_HASHING_TYPES, hashable
@@ -37,7 +37,7 @@ Read = tuple[TxnNumber, Version]
 
 
 @dataclass(slots=True)
-class _List:
+class _Appends:
     """Who appended to one key, and in which order."""
 
     writers: dict[Element, TxnNumber] = field(default_factory=dict)
@@ -61,7 +61,7 @@ class ListAppend(Inference):
         super().__init__(txns)
         self._initial_value_of = initial_value_of
         self._forbids_lost_updates = "lost-update" in level.forbids
-        self._lists: dict[Key, _List] = defaultdict(_List)
+        self._appends: dict[Key, _Appends] = defaultdict(_Appends)
         self._reads: dict[Key, list[Read]] = defaultdict(list)
         self._observed_txns: set[TxnNumber] = set()
         """Transactions of which a read shows an element. If indeterminate, they count as committed."""
@@ -70,10 +70,10 @@ class ListAppend(Inference):
             self._index_txn(txn)
         for key, reads in self._reads.items():
             self._infer_order(key, reads)
-        for key, shared in self._lists.items():
-            self._link_appends(shared)
-            self._link_reads(key, shared)
-            self._check_dirty_updates(key, shared)
+        for key, appends in self._appends.items():
+            self._link_appends(appends)
+            self._link_reads(key, appends)
+            self._check_dirty_updates(key, appends)
         self.report_lost_updates(self._find_updaters())
 
     def explain_dependency(self, edge: Edge, a: str, b: str) -> Iterator[str]:
@@ -90,7 +90,7 @@ class ListAppend(Inference):
             if f == "append":
                 self._record_writer(key, value, txn.number)
                 if key in own_appends:
-                    self._lists[key].intermediate.add(own_appends[key][-1])
+                    self._appends[key].intermediate.add(own_appends[key][-1])
                 own_appends.setdefault(key, []).append(value)
                 if key in expected_lists:
                     expected_lists[key] = [*expected_lists[key], value]
@@ -98,15 +98,15 @@ class ListAppend(Inference):
                 elements = self._parse_read(txn, value)
                 appended = own_appends.get(key, [])
                 if expected := _unmet_expectation(elements, expected_lists.get(key), appended):
-                    line = f"T1 {read_phrase(key, elements)}, but its own earlier operations require {expected}"
-                    self.report("internal", line, txn.number)
+                    why = f"T1 {read_phrase(key, elements)}, but its own earlier operations require {expected}"
+                    self.report("internal", why, txn.number)
                 expected_lists[key] = elements
                 self._reads[key].append((txn.number, self._external_version(elements, appended)))
         if not own_appends.keys().isdisjoint(expected_lists):
             self._check_future_reads(txn)
 
     def _record_writer(self, key: Key, element: Element, number: TxnNumber) -> None:
-        writers = self._lists[key].writers
+        writers = self._appends[key].writers
         if element in writers:
             duplicate = f"{value_text(element)} was appended to key {value_text(key)} more than once"
             raise InvalidHistory(f"{duplicate}, but each value must be unique")
@@ -139,8 +139,8 @@ class ListAppend(Inference):
             if f == "r":
                 elements_read[key] = elements_read.get(key, []) + self._parse_read(txn, value)
             elif value in elements_read.get(key, ()):
-                line = f"T1 read {value_text(value)} from key {value_text(key)} before it appended it"
-                self.report("future-read", line, txn.number)
+                why = f"T1 read {value_text(value)} from key {value_text(key)} before it appended it"
+                self.report("future-read", why, txn.number)
 
     # The version order of each key.
 
@@ -150,18 +150,18 @@ class ListAppend(Inference):
         if initial := self._initial_list(key):
             for reader, elements in reads:
                 if elements[: len(initial)] != initial:
-                    line = f"T1 {read_phrase(key, elements)}, but it began as {value_text(initial)}"
-                    self.report("incompatible-order", line, reader)
+                    why = f"T1 {read_phrase(key, elements)}, but it began as {value_text(initial)}"
+                    self.report("incompatible-order", why, reader)
 
         longest_reader, longest = max(reads, key=lambda read: len(read[1]))
-        self._lists[key].longest = longest
+        self._appends[key].longest = longest
         self._trace_elements_to_writers(key, longest_reader, longest)
         for reader, elements in reads:
             if longest[: len(elements)] != elements:
-                self._lists[key].has_incompatible_read = True
+                self._appends[key].has_incompatible_read = True
                 other = "T1" if longest_reader == reader else "T2"
-                line = f"T1 {read_phrase(key, elements)}, and {other} as {value_text(longest)}"
-                self.report("incompatible-order", line, reader, longest_reader)
+                why = f"T1 {read_phrase(key, elements)}, and {other} as {value_text(longest)}"
+                self.report("incompatible-order", why, reader, longest_reader)
                 self._trace_elements_to_writers(key, reader, elements)
 
     def _initial_list(self, key: Key) -> Version:
@@ -169,12 +169,12 @@ class ListAppend(Inference):
 
     def _trace_elements_to_writers(self, key: Key, reader: TxnNumber, elements: Version) -> None:
         """Report duplicate, unknown and failed elements of a read, and add its writers to `_observed_txns`."""
-        writers = self._lists[key].writers
+        writers = self._appends[key].writers
         reading = f"T1 read key {value_text(key)}"
         if len(set(elements)) < len(elements):
             duplicates = [element for element, count in Counter(elements).items() if count > 1]
-            line = f"{reading} as {value_text(elements)}, which contains {value_text(duplicates[0])} more than once"
-            self.report("duplicate-elements", line, reader)
+            why = f"{reading} as {value_text(elements)}, which contains {value_text(duplicates[0])} more than once"
+            self.report("duplicate-elements", why, reader)
 
         initial = self._initial_list(key)
         for element in dict.fromkeys(elements):
@@ -182,70 +182,70 @@ class ListAppend(Inference):
             if writer is None and element in initial:
                 continue
             if writer is None:
-                line = f"{reading} as {value_text(elements)}, but no transaction appended {value_text(element)}."
-                self.report("garbage-read", line, reader)
+                why = f"{reading} as {value_text(elements)}, but no transaction appended {value_text(element)}."
+                self.report("garbage-read", why, reader)
                 continue
             self._observed_txns.add(writer)
             if self.txns[writer].outcome == "fail":
-                line = f"{reading} with {value_text(element)}, which the failed T2 had appended"
-                self.report("G1a", line, reader, writer)
+                why = f"{reading} with {value_text(element)}, which the failed T2 had appended"
+                self.report("G1a", why, reader, writer)
 
     # From the version order to edges.
 
-    def _link_appends(self, shared: _List) -> None:
+    def _link_appends(self, appends: _Appends) -> None:
         """Add the ww edges of one key, and fill in its `next_writers`."""
-        successors = self._unread_writers(shared)
-        shared.next_writers = [successors]
-        for element in reversed(shared.longest):  # Backwards, so that we can skip the elements of failed transactions.
-            writer = self._committed_writer(shared, element)
+        successors = self._unread_writers(appends)
+        appends.next_writers = [successors]
+        for element in reversed(appends.longest):  # Backwards, so that we can skip the elements of failed transactions.
+            writer = self._committed_writer(appends, element)
             if writer is not None:
                 for successor in successors:
                     self.graph.link(writer, successor, EdgeKind.WW)
                 successors = [writer]
-            shared.next_writers.append(successors)
-        shared.next_writers.reverse()
+            appends.next_writers.append(successors)
+        appends.next_writers.reverse()
 
-    def _link_reads(self, key: Key, shared: _List) -> None:
+    def _link_reads(self, key: Key, appends: _Appends) -> None:
         """Add the wr and rw edges of one key, and check for intermediate reads."""
         reads = self._reads.get(key, [])
         # The last entry has every committed writer that no read shows. Each reader of the longest list missed them
         # all, which can take too many edges.
-        if len(shared.next_writers[-1]) * len(reads) > MAX_EDGES_PER_KEY:
+        if len(appends.next_writers[-1]) * len(reads) > MAX_EDGES_PER_KEY:
             self.has_dropped_edges = True
-            shared.next_writers[-1] = shared.next_writers[-1][:1]
+            appends.next_writers[-1] = appends.next_writers[-1][:1]
 
         for reader, elements in reads:
-            writer = self._committed_writer(shared, elements[-1]) if elements else None
+            writer = self._committed_writer(appends, elements[-1]) if elements else None
             if writer is not None:
                 self.graph.link(writer, reader, EdgeKind.WR)
-                if elements[-1] in shared.intermediate and writer != reader:
+                if elements[-1] in appends.intermediate and writer != reader:
                     reading = f"T1 read key {value_text(key)} up to {value_text(elements[-1])}"
                     self.report("G1b", f"{reading}, but T2 then appended more", reader, writer)
-            is_prefix = not shared.has_incompatible_read or shared.longest[: len(elements)] == elements
+            is_prefix = not appends.has_incompatible_read or appends.longest[: len(elements)] == elements
             if is_prefix:
-                for next_writer in shared.next_writers[len(elements)]:
+                for next_writer in appends.next_writers[len(elements)]:
                     self.graph.link(reader, next_writer, EdgeKind.RW)
 
-    def _unread_writers(self, shared: _List) -> list[TxnNumber]:
+    def _unread_writers(self, appends: _Appends) -> list[TxnNumber]:
         """Return the committed transactions with an element that the longest read lacks."""
-        observed = set(shared.longest)
-        unread = dict.fromkeys(number for element, number in shared.writers.items() if element not in observed)
+        observed = set(appends.longest)
+        unread = dict.fromkeys(number for element, number in appends.writers.items() if element not in observed)
         return [number for number in unread if self.txns[number].outcome == "ok" or number in self._observed_txns]
 
-    def _committed_writer(self, shared: _List, element: Element) -> TxnNumber | None:
+    def _committed_writer(self, appends: _Appends, element: Element) -> TxnNumber | None:
         """Return the writer of an element that was read, or None if it is unknown or failed."""
-        writer = shared.writers.get(element)
+        writer = appends.writers.get(element)
         return None if writer is None or self.txns[writer].outcome == "fail" else writer
 
-    def _check_dirty_updates(self, key: Key, shared: _List) -> None:
+    def _check_dirty_updates(self, key: Key, appends: _Appends) -> None:
         """Check that no committed append follows an append of a failed transaction."""
         failed_writer: TxnNumber | None = None
-        for writer in (shared.writers[element] for element in shared.longest if element in shared.writers):
+        for writer in (appends.writers[element] for element in appends.longest if element in appends.writers):
             if self.txns[writer].outcome == "fail":
                 failed_writer = writer
             elif failed_writer is not None and self.txns[writer].outcome == "ok":
-                line = f"T2 appended to key {value_text(key)} after the failed T1"
-                self.report("dirty-update", line, failed_writer, writer)
+                why = f"T2 appended to key {value_text(key)} after the failed T1"
+                self.report("dirty-update", why, failed_writer, writer)
                 failed_writer = None
 
     def _find_updaters(self) -> Updaters:
@@ -269,28 +269,28 @@ class ListAppend(Inference):
 
     def _explain_wr(self, edge: Edge, a: str, b: str) -> Iterator[str]:
         for key, elements in self._reads_of(self.txns[edge.after]):
-            if elements and self._lists[key].writers.get(elements[-1]) == edge.before:
+            if elements and self._appends[key].writers.get(elements[-1]) == edge.before:
                 yield f"{b} {read_phrase(key, elements)}, and {a} had appended the last element"
 
     def _explain_rw(self, edge: Edge, a: str, b: str) -> Iterator[str]:
         for key, elements in self._reads_of(self.txns[edge.before]):
-            if edge.after in self._lists[key].next_writers[len(elements)]:
+            if edge.after in self._appends[key].next_writers[len(elements)]:
                 missed = value_text(self._first_append_from(edge.after, key, len(elements)))
                 yield f"{a} {read_phrase(key, elements)}, without the {missed} that {b} appended"
 
     def _explain_ww(self, edge: Edge, a: str, b: str) -> Iterator[str]:
         for key in self._reads:
-            shared = self._lists[key]
-            for length, element in enumerate(shared.longest, start=1):
-                if shared.writers.get(element) == edge.before and edge.after in shared.next_writers[length]:
+            appends = self._appends[key]
+            for length, element in enumerate(appends.longest, start=1):
+                if appends.writers.get(element) == edge.before and edge.after in appends.next_writers[length]:
                     later = value_text(self._first_append_from(edge.after, key, length))
                     yield f"{b} appended {later} to key {value_text(key)} after {a} had appended {value_text(element)}"
 
     def _first_append_from(self, writer: TxnNumber, key: Key, position: int) -> Element:
         """Return the writer's first element at or after `position`, or its last one if no read shows any."""
-        shared = self._lists[key]
-        appended = [element for element, number in shared.writers.items() if number == writer]
-        return next((element for element in shared.longest[position:] if element in appended), appended[-1])
+        appends = self._appends[key]
+        appended = [element for element, number in appends.writers.items() if number == writer]
+        return next((element for element in appends.longest[position:] if element in appended), appended[-1])
 
     def _reads_of(self, txn: Txn) -> Iterator[tuple[Key, Version]]:
         """Yield the key and the observed version of each read of a transaction."""

@@ -16,8 +16,6 @@ that need no cycle, such as a read of a value that nobody wrote.
 An indeterminate transaction counts as committed if a read shows a value of it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -26,8 +24,8 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.digraph import break_cycles
-from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, RW_BY_ORDER, WW_BY_ORDER, Edge, EdgeKind
-from chaosctl.analysis.checks.isolation.inference import Inference, Updaters, read_phrase
+from chaosctl.analysis.checks.isolation.graph import RW_BY_ORDER, WW_BY_ORDER, Edge, EdgeKind
+from chaosctl.analysis.checks.isolation.inference import MAX_EDGES_PER_KEY, Inference, Updaters, read_phrase
 from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.saturation import (
     MAX_SATURATED_TXNS,
@@ -57,6 +55,93 @@ UNWRITTEN_NULL = StrictValue(None)
 
 ABSENT = object()
 """Marks that a transaction did not read, or did not write, a key."""
+
+
+class _Access(NamedTuple):
+    """A transaction's first read and last write of one key. Either may be ABSENT."""
+
+    txn: TxnNumber
+    read: Version
+    written: Version
+
+
+class _VersionSpan(NamedTuple):
+    """The first and the last version of one key that a committed transaction accessed."""
+
+    txn: Txn
+    first: Version
+    last: Version
+
+
+@dataclass(slots=True)
+class _Register:
+    """The versions of one key, with the numbers of their writers and readers.
+
+    Each value is written only once, so we call it a *version*.
+
+    A read of a register does not show the earlier versions, so the order is only partial. There are three ways to learn
+    that 1 precedes 2. Each entry records the order in time that it relies on, because not every isolation level
+    promises to respect that order. A *session* is the sequence of transactions of one client process.
+
+        Order.NONE        a transaction read 1 and then wrote 2
+        Order.PROCESS     a session saw 1, and 2 in its next transaction
+        Order.REALTIME    a transaction that saw 1 ended before one began that saw 2
+    """
+
+    writers: dict[Version, TxnNumber] = field(default_factory=dict)
+    intermediate: set[Version] = field(default_factory=set)
+    """Versions that their own transaction overwrote."""
+    readers: dict[Version, list[TxnNumber]] = field(default_factory=lambda: defaultdict(list))
+    """The transactions that read each version."""
+    accesses: list[_Access] = field(default_factory=list)
+    """One per transaction that used the key and did not fail, in order of invocation."""
+    predecessors: dict[Version, dict[Version, Order]] = field(default_factory=lambda: defaultdict(dict))
+    """The known predecessors of each version, with the order from which each was inferred."""
+
+    def written_by(self, number: TxnNumber) -> list[Version]:
+        """Return the versions that a transaction wrote."""
+        return [version for version, writer in self.writers.items() if writer == number]
+
+    def read_before(self, version: Version) -> list[Version]:
+        """Return the versions that precede this one because its writer read them."""
+        return [earlier for earlier, order in self.predecessors.get(version, {}).items() if order is Order.NONE]
+
+    def observed_writers(self) -> list[TxnNumber]:
+        """Return the writers of the versions that were read."""
+        return [self.writers[version] for version in self.readers if version in self.writers]
+
+    def order_by_session(self, spans: list[_VersionSpan]) -> None:
+        """Order the versions that one process accessed in consecutive transactions."""
+        last_by_process: dict[int, Version] = {}
+        for txn, first, last in spans:
+            self._add_order(last_by_process.get(txn.process, INITIAL), first, Order.PROCESS)
+            # A transaction without an answer may commit at any later time, even after the next one of its process.
+            if txn.end_row < END_OF_TIME:
+                last_by_process[txn.process] = last
+
+    def order_by_time(self, spans: list[_VersionSpan]) -> None:
+        """Order the versions by real time: what a transaction saw last precedes what any later one sees first.
+
+        Only direct predecessors are recorded. If transactions write 1, 2 and 3 one after the other, we record that 1
+        precedes 2 and that 2 precedes 3. That 1 precedes 3 follows, and all such pairs would take O(n²) entries.
+        """
+        starts = [(span.txn.begin_row, False, span) for span in spans]
+        ends = [(span.txn.end_row, True, span) for span in spans if span.txn.end_row < END_OF_TIME]
+
+        latest: dict[Version, int] = {}  # Versions without a known successor, and the row at which each was last seen.
+        for row, is_end, span in sorted(starts + ends, key=itemgetter(0)):
+            if is_end:
+                # This version succeeds those whose transactions had ended before this one began.
+                latest = {version: end for version, end in latest.items() if end >= span.txn.begin_row}
+                latest[span.last] = row
+            else:
+                for earlier in latest:
+                    self._add_order(earlier, span.first, Order.REALTIME)
+
+    def _add_order(self, earlier: Version, later: Version, order: Order) -> None:
+        """Record that one version precedes another. The initial version is always first and needs no record."""
+        if earlier is not INITIAL and later is not INITIAL and earlier != later:
+            self.predecessors[later].setdefault(earlier, order)
 
 
 class RwRegister(Inference):
@@ -297,90 +382,3 @@ class RwRegister(Inference):
                     yield f"{a} {read_phrase(key, earlier)}, and {write}{ORDER_CLAUSES[order]}"
                 if edge.kind is ww and register.writers.get(earlier) == edge.before:
                     yield f"{a} wrote {value_text(earlier)} to key {value_text(key)}, and {write}{ORDER_CLAUSES[order]}"
-
-
-class _Access(NamedTuple):
-    """A transaction's first read and last write of one key. Either may be ABSENT."""
-
-    txn: TxnNumber
-    read: Version
-    written: Version
-
-
-class _VersionSpan(NamedTuple):
-    """The first and the last version of one key that a committed transaction accessed."""
-
-    txn: Txn
-    first: Version
-    last: Version
-
-
-@dataclass(slots=True)
-class _Register:
-    """The versions of one key, with the numbers of their writers and readers.
-
-    Each value is written only once, so we call it a *version*.
-
-    A read of a register does not show the earlier versions, so the order is only partial. There are three ways to learn
-    that 1 precedes 2. Each entry records the order in time that it relies on, because not every isolation level
-    promises to respect that order. A *session* is the sequence of transactions of one client process.
-
-        Order.NONE        a transaction read 1 and then wrote 2
-        Order.PROCESS     a session saw 1, and 2 in its next transaction
-        Order.REALTIME    a transaction that saw 1 ended before one began that saw 2
-    """
-
-    writers: dict[Version, TxnNumber] = field(default_factory=dict)
-    intermediate: set[Version] = field(default_factory=set)
-    """Versions that their own transaction overwrote."""
-    readers: dict[Version, list[TxnNumber]] = field(default_factory=lambda: defaultdict(list))
-    """The transactions that read each version."""
-    accesses: list[_Access] = field(default_factory=list)
-    """One per transaction that used the key and did not fail, in order of invocation."""
-    predecessors: dict[Version, dict[Version, Order]] = field(default_factory=lambda: defaultdict(dict))
-    """The known predecessors of each version, with the order from which each was inferred."""
-
-    def written_by(self, number: TxnNumber) -> list[Version]:
-        """Return the versions that a transaction wrote."""
-        return [version for version, writer in self.writers.items() if writer == number]
-
-    def read_before(self, version: Version) -> list[Version]:
-        """Return the versions that precede this one because its writer read them."""
-        return [earlier for earlier, order in self.predecessors.get(version, {}).items() if order is Order.NONE]
-
-    def observed_writers(self) -> list[TxnNumber]:
-        """Return the writers of the versions that were read."""
-        return [self.writers[version] for version in self.readers if version in self.writers]
-
-    def order_by_session(self, spans: list[_VersionSpan]) -> None:
-        """Order the versions that one process accessed in consecutive transactions."""
-        last_by_process: dict[int, Version] = {}
-        for txn, first, last in spans:
-            self._add_order(last_by_process.get(txn.process, INITIAL), first, Order.PROCESS)
-            # A transaction without an answer may commit at any later time, even after the next one of its process.
-            if txn.end_row < END_OF_TIME:
-                last_by_process[txn.process] = last
-
-    def order_by_time(self, spans: list[_VersionSpan]) -> None:
-        """Order the versions by real time: what a transaction saw last precedes what any later one sees first.
-
-        Only direct predecessors are recorded. If transactions write 1, 2 and 3 one after the other, we record that 1
-        precedes 2 and that 2 precedes 3. That 1 precedes 3 follows, and all such pairs would take O(n²) entries.
-        """
-        starts = [(span.txn.begin_row, False, span) for span in spans]
-        ends = [(span.txn.end_row, True, span) for span in spans if span.txn.end_row < END_OF_TIME]
-
-        latest: dict[Version, int] = {}  # Versions without a known successor, and the row at which each was last seen.
-        for row, is_end, span in sorted(starts + ends, key=itemgetter(0)):
-            if is_end:
-                # This version succeeds those whose transactions had ended before this one began.
-                latest = {version: end for version, end in latest.items() if end >= span.txn.begin_row}
-                latest[span.last] = row
-            else:
-                for earlier in latest:
-                    self._add_order(earlier, span.first, Order.REALTIME)
-
-    def _add_order(self, earlier: Version, later: Version, order: Order) -> None:
-        """Record that one version precedes another. The initial version is always first and needs no record."""
-        if earlier is not INITIAL and later is not INITIAL and earlier != later:
-            self.predecessors[later].setdefault(earlier, order)

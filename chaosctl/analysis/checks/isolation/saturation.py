@@ -24,9 +24,10 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.digraph import reachability
-from chaosctl.analysis.checks.isolation.graph import RW_BY_ORDER, WW_BY_ORDER, Edge, EdgeKind, Graph, View, kinds_up_to
+from chaosctl.analysis.checks.isolation.graph import RW_BY_ORDER, WW_BY_ORDER, Edge, EdgeKind, Graph, kinds_up_to
 from chaosctl.analysis.checks.isolation.levels import Order
 from chaosctl.analysis.checks.isolation.txns import Key, Txn, TxnNumber
+from chaosctl.analysis.checks.isolation.view import View
 
 MAX_SATURATED_TXNS = 5_000
 """The transitive closure needs n² bits. For 5,000 transactions it takes 6 MB and a few seconds."""
@@ -126,20 +127,21 @@ def _transitive_closure(view: View) -> _Closure | None:
         serial = reachability(view.adjacency(), txn_count)
         return None if serial is None else _Closure(serial, serial)
 
-    # For snapshot isolation the view has two nodes for transaction i. Rw edges lead to node 2i + 1 and cannot leave it.
-    # All other edges lead to node 2i. A path from a to b proves that a commits first only if its first edge is not rw:
-    # a transaction that missed a write may still commit after the writer. So we take the paths from the odd nodes.
-    # If the path ends at an even node, its last edge is not rw either. Then b began after a had committed, and sees a.
+    # For snapshot isolation, transaction i has two vertices (see `view`). Rw edges lead to the odd one, 2i + 1, and
+    # cannot leave it. So a path from a's odd vertex does not begin with rw, and one to b's even vertex does not end so:
+    #     odd a to odd b     a commits before b
+    #     odd a to even b    a commits before b begins, so b sees a
+    # A path from a's even vertex proves neither: a transaction that missed a write may still commit after the writer.
     split_closure = reachability(view.adjacency(), 2 * txn_count)
     if split_closure is None:
         return None
     commits_before = []
     visible_to = []
     for bits in split_closure[1 : 2 * txn_count : 2]:
-        reached_at_even_node = _even_bits(bits)
-        reached_at_odd_node = _even_bits(bits >> 1)
-        visible_to.append(reached_at_even_node)
-        commits_before.append(reached_at_even_node | reached_at_odd_node)
+        reached_at_even_vertex = _even_bits(bits)
+        reached_at_odd_vertex = _even_bits(bits >> 1)
+        visible_to.append(reached_at_even_vertex)
+        commits_before.append(reached_at_even_vertex | reached_at_odd_vertex)
     return _Closure(commits_before, visible_to)
 
 
