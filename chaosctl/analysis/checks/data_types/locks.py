@@ -14,6 +14,7 @@ lease:
 """
 
 from collections import deque
+from collections.abc import Iterator
 from itertools import zip_longest
 
 from chaosctl.analysis.checks.evidence import operation_evidence
@@ -58,35 +59,30 @@ class FreeLockGranted:
     needs = (Succeeded("acquire"),)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Look for a refusal while no client can have held the lock.
-
-        An earlier acquire explains a refusal for as long as it may block the lock. So does the next acquire, if it was
-        sent before the refusal arrived: it may have reached the service first.
+        """Look for a refusal of a free lock that no unanswered acquire can excuse.
 
         An acquire without an answer may take the lock at any later time, even after its own release. But it does so
         only once, and the next grant shows that this is over. So it excuses the refusals between two grants.
         """
-        released_ns = {_owner(call): call.last.time for call in calls_of(recording, "release") if call.is_answered}
         acquires = calls_of(recording, "acquire")
+        suspect_rows = {call.last.index for call in _refusals_of_free_lock(recording)}
         holder: Call | None = None  # The last acquire that got the lock, or may have.
-        last_grant: Call | None = None
-        busy_until_ns = -1  # Before the first request.
-        unanswered_count = 0
-        suspicious_periods: set[int | None] = set()  # Those with an unexplained refusal, by the row of their grant.
-        for call, next_call in zip_longest(acquires, acquires[1:]):
-            overlaps_next = next_call is not None and next_call.invoked.time <= call.last.time
+        excuses = 0
+        is_excused = False  # Until the next grant.
+        for call in acquires:
             if call.outcome == "ok":
-                holder = last_grant = call
+                holder = call
+                is_excused = False
             elif call.outcome == "info":
                 holder = call
-                unanswered_count += 1
-            elif call.last.refused and holder and busy_until_ns < call.invoked.time and not overlaps_next:
-                suspicious_periods.add(last_grant.last.index if last_grant else None)
-                if len(suspicious_periods) > unanswered_count:
+                excuses += 1
+            elif holder and call.last.index in suspect_rows and not is_excused:
+                if not excuses:
                     node = call.last.node
                     why = f"{node} refused {_owner(call)}, but no client held the lock after {_owner(holder)}."
                     return violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
-            busy_until_ns = max(busy_until_ns, _may_block_until_ns(call, released_ns))
+                excuses -= 1
+                is_excused = True
         refusal_count = sum(call.last.refused for call in acquires)
         return passed("No request was refused while the lock was certainly free.", refused=refusal_count)
 
@@ -177,13 +173,22 @@ def _find_forgotten_holder(grants: list[Call], releases: dict[str, Call], lease_
     return None
 
 
-def _may_block_until_ns(acquire: Call, released_ns: dict[str, int]) -> int:
-    """Return until when an acquire may be the reason for refusing another one.
+def _refusals_of_free_lock(recording: Recording) -> Iterator[Call]:
+    """Yield the refused acquires that no other acquire stood in the way of.
 
-    A granted acquire blocks until its release is answered: a refused release also says that its owner is gone. Any
-    other acquire blocks while it is open, because two simultaneous requests may both be refused.
+    A granted acquire is in the way until its release is answered: a refused release also says that its owner is gone.
+    Any other is in the way while it is open, because two simultaneous requests may both be refused.
     """
-    return released_ns.get(_owner(acquire), END_OF_TIME) if acquire.outcome == "ok" else acquire.ended_ns
+    released_ns = {_owner(call): call.last.time for call in calls_of(recording, "release") if call.is_answered}
+    acquires = calls_of(recording, "acquire")
+    busy_until_ns = -1  # Before the first request.
+    for call, next_call in zip_longest(acquires, acquires[1:]):
+        # The next acquire may have reached the service first, if it was sent before this answer arrived.
+        overlaps_next = next_call is not None and next_call.invoked.time <= call.last.time
+        if call.last.refused and busy_until_ns < call.invoked.time and not overlaps_next:
+            yield call
+        end_ns = released_ns.get(_owner(call), END_OF_TIME) if call.outcome == "ok" else call.ended_ns
+        busy_until_ns = max(busy_until_ns, end_ns)
 
 
 # Fencing tokens.
@@ -207,11 +212,13 @@ def _find_repeated_token(grants: list[Call]) -> CheckResult | None:
 
 def _find_falling_token(grants: list[Call]) -> CheckResult | None:
     """Find a token below the highest one that was granted before its request was sent."""
-    by_answer = deque(grants)  # It never runs empty: the current call was not answered before its own request.
-    highest = grants[0]  # The first calls may overlap this one, so the comparison below checks the time again.
+    by_answer = deque(grants)
+    highest: Call | None = None
     for call in sorted(grants, key=lambda call: call.invoked.time):
-        while by_answer[0].last.time < call.invoked.time:
-            highest = max(highest, by_answer.popleft(), key=lambda grant: grant.result["token"])
-        if highest.last.time < call.invoked.time and call.result["token"] < highest.result["token"]:
+        while by_answer[0].last.time < call.invoked.time:  # It stops at `call` itself, if not before.
+            earlier = by_answer.popleft()
+            if highest is None or earlier.result["token"] > highest.result["token"]:
+                highest = earlier
+        if highest and call.result["token"] < highest.result["token"]:
             return _token_violation(highest, call, "a lower token than")
     return None
