@@ -50,11 +50,11 @@ class TotalQueue:
 
     def judge(self, recording: Recording) -> CheckResult:
         queues = _queue_histories(recording, self._model)
-        tally = _Tally.of(recording, queues)
+        tally = Tally.of(recording, queues)
         result = self.find_violation(tally) or _judge_completeness(recording, queues, tally)
         return replace(result, counts=tally.counts())
 
-    def find_violation(self, tally: "_Tally") -> CheckResult | None:
+    def find_violation(self, tally: "Tally") -> CheckResult | None:
         """Report the worst anomaly that this check forbids."""
         if tally.invented:
             return _report_invented(tally.invented[0])
@@ -68,7 +68,7 @@ class TotalQueue:
 class FifoQueue(TotalQueue):
     """Every acknowledged message leaves the queue once, and in order."""
 
-    def find_violation(self, tally: "_Tally") -> CheckResult | None:
+    def find_violation(self, tally: "Tally") -> CheckResult | None:
         if violation := super().find_violation(tally):
             return violation
         if tally.duplicates:
@@ -216,7 +216,7 @@ class _QueueHistory:
         return repeated
 
 
-class _Tally(NamedTuple):
+class Tally(NamedTuple):
     """The anomalies and totals of all queues in a history."""
 
     invented: list[Call]
@@ -254,7 +254,7 @@ class _Tally(NamedTuple):
         }
 
 
-def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally: _Tally) -> CheckResult:
+def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally: Tally) -> CheckResult:
     """Pass a history without violations only if every acknowledged message was received."""
     missing = sum(len(queue.missing) for queue in queues)
     if not tally.received_count:
@@ -324,7 +324,7 @@ def _report_invented(dequeue: Call) -> CheckResult:
     return violated(f"{text}.", operation_evidence(dequeue.last, text))
 
 
-def _report_lost(tally: _Tally) -> CheckResult:
+def _report_lost(tally: Tally) -> CheckResult:
     """Report the lost messages of all queues, with evidence from the first."""
     queue = tally.lossy_queues[0]
     evidence = [
