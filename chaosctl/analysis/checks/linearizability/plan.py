@@ -16,6 +16,8 @@ An indeterminate operation stays pending for ever, and may take effect or not. A
 not depend on the state: a write is blind, and a compare-and-set (cas) is not.
 """
 
+from __future__ import annotations
+
 import sys
 from collections.abc import Hashable, Iterator, Sequence
 from heapq import heappop, heappush
@@ -45,82 +47,6 @@ StateNumber = int
 
 Opcode = int
 """The number of an operation's name and value, such as `write 1`. Equal operations share it."""
-
-
-class Step(NamedTuple):
-    """An operation on one object. Its two rows are indexes in the history, and give the order in real time."""
-
-    number: int
-    """Identifies the operation for the caller."""
-    f: str
-    """The name of the operation, such as "read"."""
-    value: Any
-    """The result for operations in `Model.result_operations`, otherwise the argument."""
-    invocation_row: int
-    return_row: int | None
-    """None if the operation is indeterminate."""
-
-    @property
-    def end_row(self) -> int:
-        """The row by which it had taken effect: its return, or END_OF_TIME if it is indeterminate."""
-        return END_OF_TIME if self.return_row is None else self.return_row
-
-    @property
-    def observed(self) -> Any:
-        """The value that a read or a cas found, or NO_VALUE."""
-        if self.f == "cas":
-            return self.value[0]
-        return self.value if self.f in ("read", "get") else NO_VALUE
-
-    @property
-    def written(self) -> Any:
-        """The value that a write or a cas stored, or NO_VALUE."""
-        if self.f == "cas":
-            return self.value[1]
-        return self.value if self.f in ("write", "put") else NO_VALUE
-
-
-class Pending(msgspec.Struct, frozen=True, order=True, gc=False):
-    """An operation that was invoked and has not returned yet. Instances sort by their return."""
-
-    return_row: int
-    """END_OF_TIME if the operation is indeterminate."""
-    bit: Bits
-    opcode: Opcode
-    implied_state: StateNumber
-    """The state that a read requires or a blind update produces, otherwise NO_STATE."""
-    step_index: int
-    """Its index in `SearchPlan.steps`."""
-
-
-class ReturnPoint(msgspec.Struct, gc=False):
-    """The moment at which the operation `bit` returns, with all operations that are pending then."""
-
-    bit: Bits
-    return_row: int
-    newly_needed: Bits
-    """The successful operations that were invoked since the previous return. They must take effect."""
-    newly_optional: Bits
-    """The indeterminate operations that were invoked since the previous return. They may take effect."""
-    blind: Bits
-    """The pending updates whose effect does not depend on the state, such as writes."""
-    updates: tuple[Pending, ...]
-    """All pending operations that change the state."""
-    reads: tuple[Pending, ...]
-    reads_by_state: dict[StateNumber, Bits]
-    """The pending reads that each state explains."""
-
-
-class Candidates(msgspec.Struct, gc=False):
-    """The updates that may take effect before a return point."""
-
-    updates: list[Pending]
-    """Latest return first. The search pushes them onto a stack, and so tries the earliest return first."""
-    earlier_equals: dict[Bits, Bits]
-    """For each update's bit, the equal updates that return earlier. The search tries only the first of equal updates.
-
-    Empty if all updates differ.
-    """
 
 
 class SearchPlan:
@@ -157,58 +83,95 @@ class SearchPlan:
         return cached
 
 
-class Transitions:
-    """A model's transition table, filled on demand. It gives each state and each distinct operation a number."""
+class ReturnPoint(msgspec.Struct, gc=False):
+    """The moment at which the operation `bit` returns, with all operations that are pending then."""
 
-    def __init__(self, model: Model) -> None:
-        self.model = model
-        self.states: list[Hashable] = []
-        self.table: list[dict[Opcode, StateNumber]] = []
-        """`table[state][opcode]` caches `move(state, opcode)`."""
-        self.implied_states: list[StateNumber] = []
-        """By opcode, the state that a read requires or a blind update produces, otherwise NO_STATE."""
-        self.size_bytes = 0
-        """Approximate memory of all states so far."""
-        self._state_numbers: dict[Hashable, int] = {}
-        self._operations: list[tuple[str, Hashable]] = []
-        self._opcodes: dict[tuple[str, Hashable], Opcode] = {}
+    bit: Bits
+    return_row: int
+    newly_needed: Bits
+    """The successful operations that were invoked since the previous return. They must take effect."""
+    newly_optional: Bits
+    """The indeterminate operations that were invoked since the previous return. They may take effect."""
+    blind: Bits
+    """The pending updates whose effect does not depend on the state, such as writes."""
+    updates: tuple[Pending, ...]
+    """All pending operations that change the state."""
+    reads: tuple[Pending, ...]
+    reads_by_state: dict[StateNumber, Bits]
+    """The pending reads that each state explains."""
 
-    def state_number(self, state: Hashable) -> StateNumber:
-        """Return the number of a state."""
-        number = self._state_numbers.get(state)
-        if number is None:
-            number = self._state_numbers[state] = len(self.states)
-            self.states.append(state)
-            self.table.append({})
-            self.size_bytes += STATE_BYTES + sys.getsizeof(state)
-        return number
 
-    def opcode_of(self, f: str, value: Hashable) -> Opcode:
-        """Return the number of an operation."""
-        opcode = self._opcodes.get((f, value))
-        if opcode is None:
-            opcode = self._opcodes[f, value] = len(self._operations)
-            self._operations.append((f, value))
-            self.implied_states.append(self._implied_state(f, value))
-        return opcode
+class Pending(msgspec.Struct, frozen=True, order=True, gc=False):
+    """An operation that was invoked and has not returned yet. Instances sort by their return."""
 
-    def move(self, state: StateNumber, opcode: Opcode) -> StateNumber:
-        """Return the state after an operation, or NO_STATE."""
-        moves = self.table[state]
-        next_state = moves.get(opcode)
-        if next_state is None:
-            f, value = self._operations[opcode]
-            result = self.model.apply(self.states[state], f, value)
-            next_state = moves[opcode] = NO_STATE if result is IMPOSSIBLE else self.state_number(result)
-        return next_state
+    return_row: int
+    """END_OF_TIME if the operation is indeterminate."""
+    bit: Bits
+    opcode: Opcode
+    implied_state: StateNumber
+    """The state that a read requires or a blind update produces, otherwise NO_STATE."""
+    step_index: int
+    """Its index in `SearchPlan.steps`."""
 
-    def _implied_state(self, f: str, value: Hashable) -> StateNumber:
-        """Return the state that a read requires or a blind update produces, otherwise NO_STATE."""
-        if f in self.model.reads:
-            return self.state_number(self.model.state_of(value))
-        if f in self.model.blind_updates:  # Any state gives the same result, so we use the initial one.
-            return self.state_number(self.model.apply(self.model.initial, f, value))
-        return NO_STATE
+
+class Candidates(msgspec.Struct, gc=False):
+    """The updates that may take effect before a return point."""
+
+    updates: list[Pending]
+    """Latest return first. The search pushes them onto a stack, and so tries the earliest return first."""
+    earlier_equals: dict[Bits, Bits]
+    """For each update's bit, the equal updates that return earlier. The search tries only the first of equal updates.
+
+    Empty if all updates differ.
+    """
+
+
+def _earlier_equals(updates: list[Pending]) -> dict[Bits, Bits]:
+    """Compute `Candidates.earlier_equals` for updates that are sorted latest return first."""
+    if len({update.opcode for update in updates}) == len(updates):
+        return {}
+    earlier: dict[Bits, Bits] = {}
+    bits_by_opcode: dict[Opcode, Bits] = {}
+    for update in reversed(updates):
+        earlier[update.bit] = bits_by_opcode.get(update.opcode, 0)
+        bits_by_opcode[update.opcode] = earlier[update.bit] | update.bit
+    return earlier
+
+
+# The input: the steps of a history.
+
+
+class Step(NamedTuple):
+    """An operation on one object. Its two rows are indexes in the history, and give the order in real time."""
+
+    number: int
+    """Identifies the operation for the caller."""
+    f: str
+    """The name of the operation, such as "read"."""
+    value: Any
+    """The result for operations in `Model.result_operations`, otherwise the argument."""
+    invocation_row: int
+    return_row: int | None
+    """None if the operation is indeterminate."""
+
+    @property
+    def end_row(self) -> int:
+        """The row by which it had taken effect: its return, or END_OF_TIME if it is indeterminate."""
+        return END_OF_TIME if self.return_row is None else self.return_row
+
+    @property
+    def observed(self) -> Any:
+        """The value that a read or a cas found, or NO_VALUE."""
+        if self.f == "cas":
+            return self.value[0]
+        return self.value if self.f in ("read", "get") else NO_VALUE
+
+    @property
+    def written(self) -> Any:
+        """The value that a write or a cas stored, or NO_VALUE."""
+        if self.f == "cas":
+            return self.value[1]
+        return self.value if self.f in ("write", "put") else NO_VALUE
 
 
 def timeline(steps: Sequence[Step]) -> Iterator[tuple[int, bool]]:
@@ -223,6 +186,9 @@ def timeline(steps: Sequence[Step]) -> Iterator[tuple[int, bool]]:
             heappush(returns, (step.return_row, index))
     for _row, returning in sorted(returns):
         yield returning, True
+
+
+# From steps to return points.
 
 
 class _PendingOperations:
@@ -304,13 +270,58 @@ class _PendingOperations:
         )
 
 
-def _earlier_equals(updates: list[Pending]) -> dict[Bits, Bits]:
-    """Compute `Candidates.earlier_equals` for updates that are sorted latest return first."""
-    if len({update.opcode for update in updates}) == len(updates):
-        return {}
-    earlier: dict[Bits, Bits] = {}
-    bits_by_opcode: dict[Opcode, Bits] = {}
-    for update in reversed(updates):
-        earlier[update.bit] = bits_by_opcode.get(update.opcode, 0)
-        bits_by_opcode[update.opcode] = earlier[update.bit] | update.bit
-    return earlier
+# Numbers for states and operations.
+
+
+class Transitions:
+    """A model's transition table, filled on demand. It gives each state and each distinct operation a number."""
+
+    def __init__(self, model: Model) -> None:
+        self.model = model
+        self.states: list[Hashable] = []
+        self.table: list[dict[Opcode, StateNumber]] = []
+        """`table[state][opcode]` caches `move(state, opcode)`."""
+        self.implied_states: list[StateNumber] = []
+        """By opcode, the state that a read requires or a blind update produces, otherwise NO_STATE."""
+        self.size_bytes = 0
+        """Approximate memory of all states so far."""
+        self._state_numbers: dict[Hashable, int] = {}
+        self._operations: list[tuple[str, Hashable]] = []
+        self._opcodes: dict[tuple[str, Hashable], Opcode] = {}
+
+    def state_number(self, state: Hashable) -> StateNumber:
+        """Return the number of a state."""
+        number = self._state_numbers.get(state)
+        if number is None:
+            number = self._state_numbers[state] = len(self.states)
+            self.states.append(state)
+            self.table.append({})
+            self.size_bytes += STATE_BYTES + sys.getsizeof(state)
+        return number
+
+    def opcode_of(self, f: str, value: Hashable) -> Opcode:
+        """Return the number of an operation."""
+        opcode = self._opcodes.get((f, value))
+        if opcode is None:
+            opcode = self._opcodes[f, value] = len(self._operations)
+            self._operations.append((f, value))
+            self.implied_states.append(self._implied_state(f, value))
+        return opcode
+
+    def move(self, state: StateNumber, opcode: Opcode) -> StateNumber:
+        """Return the state after an operation, or NO_STATE."""
+        moves = self.table[state]
+        next_state = moves.get(opcode)
+        if next_state is None:
+            f, value = self._operations[opcode]
+            result = self.model.apply(self.states[state], f, value)
+            next_state = moves[opcode] = NO_STATE if result is IMPOSSIBLE else self.state_number(result)
+        return next_state
+
+    def _implied_state(self, f: str, value: Hashable) -> StateNumber:
+        """Return the state that a read requires or a blind update produces, otherwise NO_STATE."""
+        if f in self.model.reads:
+            return self.state_number(self.model.state_of(value))
+        if f in self.model.blind_updates:  # Any state gives the same result, so we use the initial one.
+            return self.state_number(self.model.apply(self.model.initial, f, value))
+        return NO_STATE
