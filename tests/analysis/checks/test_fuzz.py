@@ -20,8 +20,12 @@ from chaosctl.analysis.checks.linearizability import search as linearizable_sear
 from chaosctl.analysis.checks.linearizability import shortcuts
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
 from chaosctl.analysis.checks.linearizability.plan import Step
-from chaosctl.analysis.checks.linearizability.search import decide_linearizability, search, search_plan
-from chaosctl.analysis.checks.linearizability.shortcuts import find_impossible_read, find_zone_conflict
+from chaosctl.analysis.checks.linearizability.search import search, search_plan
+from chaosctl.analysis.checks.linearizability.shortcuts import (
+    decide_linearizability,
+    find_impossible_read,
+    find_zone_conflict,
+)
 from chaosctl.analysis.checks.linearizability.shrink import (
     linearization_of,
     prefix_until,

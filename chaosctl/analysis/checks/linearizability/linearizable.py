@@ -23,7 +23,7 @@ from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.diagnosis import explain_violation
 from chaosctl.analysis.checks.linearizability.models import Model, Mutex, Observation
 from chaosctl.analysis.checks.linearizability.plan import Step
-from chaosctl.analysis.checks.linearizability.search import decide_linearizability
+from chaosctl.analysis.checks.linearizability.shortcuts import decide_linearizability
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of

@@ -34,9 +34,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.checks.linearizability.models import Model, Register
+from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import NO_STATE, Bits, ReturnPoint, SearchPlan, Step, Transitions
-from chaosctl.analysis.checks.linearizability.shortcuts import find_impossible_read, find_zone_conflict
 from chaosctl.analysis.history.records import END_OF_TIME
 
 MAX_MEMORY_BYTES = 350_000_000
@@ -71,19 +70,6 @@ class SearchResult(NamedTuple):
     """The conflicting steps, if the zone shortcut found them."""
     impossible_read_row: int | None = None
     """The row at which an impossible read returned, if that shortcut found one."""
-
-
-def decide_linearizability(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:
-    """Decide whether the steps are linearizable. For a register, two shortcuts often make the search unnecessary."""
-    if isinstance(model, Register):
-        conflict = find_zone_conflict(steps, model.initial)
-        if conflict is not None:  # The zones decided the history. An empty conflict means that it is valid.
-            return SearchResult(is_linearizable=not conflict, configurations=0, conflict=conflict)
-
-        read = find_impossible_read(steps, model.initial)
-        if read is not None:
-            return SearchResult(is_linearizable=False, configurations=0, impossible_read_row=read.return_row)
-    return search(steps, model, budget)
 
 
 def search(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:

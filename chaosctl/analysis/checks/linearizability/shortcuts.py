@@ -1,4 +1,6 @@
-"""Two shortcuts around the search, for registers: zones, and a pass over the possible values.
+"""Decides whether one object is linearizable, if possible without the expensive `search`.
+
+For a register, it tries two shortcuts first: zones, and then a pass over the possible values.
 
 Zones decide a history in O(n log n) if no value is written twice (P. Gibbons and E. Korach, "Testing Shared Memories",
 1997).
@@ -40,7 +42,9 @@ from itertools import pairwise
 
 import msgspec
 
+from chaosctl.analysis.checks.linearizability.models import Model, Register
 from chaosctl.analysis.checks.linearizability.plan import Step, timeline
+from chaosctl.analysis.checks.linearizability.search import SearchResult, search
 from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
 
 Conflict = tuple[Step, ...]
@@ -48,6 +52,19 @@ Conflict = tuple[Step, ...]
 
 ValueBits = int
 """A set of values. Each distinct value has one bit, so that unions and intersections are fast."""
+
+
+def decide_linearizability(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:
+    """Decide whether the steps are linearizable. For a register, two shortcuts often make the search unnecessary."""
+    if isinstance(model, Register):
+        conflict = find_zone_conflict(steps, model.initial)
+        if conflict is not None:  # The zones decided the history. An empty conflict means that it is valid.
+            return SearchResult(is_linearizable=not conflict, configurations=0, conflict=conflict)
+
+        read = find_impossible_read(steps, model.initial)
+        if read is not None:
+            return SearchResult(is_linearizable=False, configurations=0, impossible_read_row=read.return_row)
+    return search(steps, model, budget)
 
 
 def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | None:
@@ -74,11 +91,12 @@ def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | N
             values.writer[written] = step
 
     _add_observed_writes(values, unanswered)
+    values.replacer = {step.observed: step for step in reversed(values.writer.values()) if step.f == "cas"}
+
     if conflict := _find_unwritten_read(values, initial):
         return conflict
     if conflict := _find_double_replacement(values):
         return conflict
-    values.replacer = {step.observed: step for step in values.writer.values() if step.f == "cas"}
     return _find_block_conflict(values, initial)
 
 
@@ -122,7 +140,7 @@ class _Block(msgspec.Struct):
 
 
 class _StepsByValue(msgspec.Struct):
-    """For each value its write, its reads, and the cas that replaced it."""
+    """For each value its write, its reads, and the first cas that replaced it."""
 
     writer: dict[Hashable, Step] = msgspec.field(default_factory=dict)
     readers: dict[Hashable, list[Step]] = msgspec.field(default_factory=lambda: defaultdict(list))
@@ -154,13 +172,9 @@ def _find_unwritten_read(values: _StepsByValue, initial: Hashable) -> Conflict:
 
 def _find_double_replacement(values: _StepsByValue) -> Conflict:
     """Return two compare-and-sets that replaced the same value. A value never comes back, so only one can succeed."""
-    replacers: dict[Hashable, Step] = {}
     for step in values.writer.values():
-        if step.f == "cas":
-            replaced = step.observed
-            if replaced in replacers:
-                return (replacers[replaced], step)
-            replacers[replaced] = step
+        if step.f == "cas" and values.replacer[step.observed] is not step:
+            return (values.replacer[step.observed], step)
     return ()
 
 

@@ -22,12 +22,8 @@ from chaosctl.analysis.checks.linearizability.plan import (
     SearchPlan,
     Step,
 )
-from chaosctl.analysis.checks.linearizability.search import (
-    SearchResult,
-    decide_linearizability,
-    search,
-    search_plan,
-)
+from chaosctl.analysis.checks.linearizability.search import SearchResult, search, search_plan
+from chaosctl.analysis.checks.linearizability.shortcuts import decide_linearizability
 from chaosctl.analysis.checks.linearizability.trail import Linearization, order_of
 
 MAX_CONFIGURATIONS = 500_000
