@@ -6,15 +6,13 @@ Each piece of `Evidence` is one line of a report, with references to the rows of
     n2 (after restart 1) voted for n3 in term 4 at 0.950 s
 """
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable
 from typing import Any, TypedDict, Unpack
 
-from chaosctl.analysis.checks.linearizability.models import MODELS
+from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
 from chaosctl.analysis.checks.values import hashable, to_json
-from chaosctl.analysis.history.balances import Audit, Legs
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.event_types import RecordedEvent
-from chaosctl.analysis.history.event_types.consensus import Ballot
 from chaosctl.analysis.history.events import incarnation_of
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.registers import is_key_value_pair
@@ -27,9 +25,6 @@ MAX_EXAMPLES = 3
 
 MAX_VALUE_CHARS = 60
 """Longer values are shortened."""
-
-OPERATIONS_WITH_RESULT = frozenset().union(*(model.result_operations for model in MODELS.values()))
-"""Operations whose result is always shown, even if it is null."""
 
 
 # Evidence.
@@ -64,12 +59,6 @@ def operation_evidence(operation: Operation, text: str) -> Evidence:
     return timed_evidence(text, operation.time, operations=(operation.index,))
 
 
-def audit_evidence(audit: Audit) -> Evidence:
-    """Cite a final audit: a client's read of all balances on one node, at the end of the run."""
-    text = f"the final audit of {audit.node} found {sum(audit.balances.values())} on {len(audit.balances)} accounts"
-    return operation_evidence(audit.call.last, text)
-
-
 # Parts of sentences.
 
 
@@ -91,27 +80,6 @@ def value_text(value: object) -> str:
 def count_text(count: int, noun: str) -> str:
     """Format a count as "1 read" or "2 reads"."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
-
-
-def ballot_text(ballot: Ballot) -> str:
-    """Format a Paxos ballot, which is a round and a proposer, as "(2, n1)"."""
-    return f"({', '.join(str(part) for part in ballot)})"
-
-
-def legs_text(legs: Legs) -> str:
-    """Format a transfer as "5 from a0 to a1", and an order as a list of its changes.
-
-    `legs` has an (account, change) pair for each account. A transfer has two, and its source has the negative change.
-    """
-    if len(legs) == 2:
-        (source, _), (dest, amount) = sorted(legs, key=lambda leg: leg[1])
-        return f"{amount} from {source} to {dest}"
-    return ", ".join(f"{change:+} on {account}" for account, change in legs)
-
-
-def changes_text(changes: Iterable[tuple[str, int]]) -> str:
-    """Format changes of balances as "a0 -5, a1 +5"."""
-    return ", ".join(f"{account} {change:+}" for account, change in changes)
 
 
 # The operations of clients, in words.
@@ -168,20 +136,6 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
         return f"{caller} read {value_text(result)}{key_text('from')}{through}"
     completion = f"{caller} completed {request}{key_text('on')}{through}"
     return f"{completion}: {value_text(result)}" if has_result else completion
-
-
-def read_text(read: Call) -> str:
-    """Describe a successful read of [key, value] by its node: "n1 returned 5 for key 1"."""
-    key, value = read.result
-    return f"{read.invoked.node} returned {value_text(value)} for key {value_text(key)}"
-
-
-def read_summary(read: Call) -> str:
-    """Like `read_text`, but give only the size of a set."""
-    key, value = read.result
-    if isinstance(value, list):
-        return f"{read.invoked.node} returned {len(value)} elements for key {value_text(key)}"
-    return read_text(read)
 
 
 def _has_result_to_show(call: Call) -> bool:

@@ -20,7 +20,7 @@ from html import escape
 from itertools import chain
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.checks.evidence import OPERATIONS_WITH_RESULT
+from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.files.findings import Counterexample
 from chaosctl.analysis.history.phases import fault_periods

@@ -32,7 +32,6 @@ import msgspec
 
 from chaosctl.analysis.checks.check import hosts_of
 from chaosctl.analysis.checks.evidence import (
-    ballot_text,
     client_name,
     event_evidence,
     operation_evidence,
@@ -88,7 +87,7 @@ class OneValueABallot:
             first = first_uses.setdefault((event.slot, event.ballot), event)
             is_other_proposer = isinstance(event, Proposed) and _incarnation_id(first) != _incarnation_id(event)
             if is_other_proposer or json_key(first.value) != json_key(event.value):
-                why = f"Two proposals used ballot {ballot_text(event.ballot)}."
+                why = f"Two proposals used ballot {_ballot_text(event.ballot)}."
                 return violated(why, _proposal_evidence(first), _proposal_evidence(event))
         ballots = {(event.slot, event.ballot) for event in proposals}
         return passed("Every ballot had one proposer and one value.", ballots=len(ballots))
@@ -187,8 +186,13 @@ def _incarnation_id(event: ProposalEvent) -> tuple[str, int]:
     return event.node, incarnation_of(event)
 
 
+def _ballot_text(ballot: Ballot) -> str:
+    """Format a Paxos ballot, which is a round and a proposer, as "(2, n1)"."""
+    return f"({', '.join(str(part) for part in ballot)})"
+
+
 def _proposal_evidence(event: ProposalEvent) -> Evidence:
-    return event_evidence(event, f"{event.name} {value_text(event.value)} under ballot {ballot_text(event.ballot)}")
+    return event_evidence(event, f"{event.name} {value_text(event.value)} under ballot {_ballot_text(event.ballot)}")
 
 
 def _find_broken_promise(node: str, events: list[Promised | Accepted]) -> CheckResult | None:
@@ -201,8 +205,8 @@ def _find_broken_promise(node: str, events: list[Promised | Accepted]) -> CheckR
         promises = [highest_promises[slot] for slot in (event.slot, None) if slot in highest_promises]
         promise = max(promises, key=attrgetter("ballot"), default=None)
         if promise and event.ballot < promise.ballot:
-            promised = f"promised ballot {ballot_text(promise.ballot)}"
-            why = f"{node} accepted ballot {ballot_text(event.ballot)} after it had {promised}."
+            promised = f"promised ballot {_ballot_text(promise.ballot)}"
+            why = f"{node} accepted ballot {_ballot_text(event.ballot)} after it had {promised}."
             return violated(why, event_evidence(promise, promised), _proposal_evidence(event))
     return None
 
@@ -241,8 +245,8 @@ class _Promise(NamedTuple):
     def evidence(self) -> Evidence:
         report = "nothing"
         if self.accepted_ballot is not None:
-            report = f"{value_text(self.accepted_value)} under {ballot_text(self.accepted_ballot)}"
-        promised = f"{self.acceptor} promised {ballot_text(self.attempt.ballot)}"
+            report = f"{value_text(self.accepted_value)} under {_ballot_text(self.accepted_ballot)}"
+        promised = f"{self.acceptor} promised {_ballot_text(self.attempt.ballot)}"
         text = f"{promised} and reported {report}, delivered"
         return timed_evidence(text, self.delivered_ns, messages=(self.message_id,))
 
@@ -275,7 +279,7 @@ class _Proposal(NamedTuple):
 
     def violation(self, quorum: int) -> CheckResult:
         proposed = f"{self.attempt.proposer} proposed {value_text(self.value)}"
-        ballot = ballot_text(self.attempt.ballot)
+        ballot = _ballot_text(self.attempt.ballot)
         count = len({promise.acceptor for promise in self.promises})
         if count < quorum:
             why = f"{proposed} under {ballot} with {count} of {quorum} required promises."
@@ -380,5 +384,5 @@ def _source_evidence(source: _Source) -> Evidence:
         text = f"{source.node or 'a node'} told {client_name(source)} that {value} is chosen,"
         return operation_evidence(source, text)
     verb = "accepted" if isinstance(source, Accepted) else "learned"
-    ballot = f" under ballot {ballot_text(source.ballot)}" if source.ballot else ""
+    ballot = f" under ballot {_ballot_text(source.ballot)}" if source.ballot else ""
     return event_evidence(source, f"{verb} {value}{ballot}")

@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, read_summary, value_text
+from chaosctl.analysis.checks.consistency.replicas import read_summary
+from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.storage import Discarded, Stored

@@ -20,14 +20,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import (
-    MAX_EXAMPLES,
-    client_name,
-    operation_evidence,
-    read_summary,
-    read_text,
-    value_text,
-)
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
@@ -251,3 +244,20 @@ def _last_updates_ns(calls: list[Call]) -> dict[bytes, int]:
     """Return when a client last asked to change each key. Replicas need time from then on to become equal."""
     updates = (call.invoked for call in calls if call.invoked.f != "read" and isinstance(call.invoked.value, list))
     return {json_key(row.value[0]): row.time for row in updates}
+
+
+# Reads, in words.
+
+
+def read_text(read: Call) -> str:
+    """Describe a successful read of [key, value] by its node: "n1 returned 5 for key 1"."""
+    key, value = read.result
+    return f"{read.invoked.node} returned {value_text(value)} for key {value_text(key)}"
+
+
+def read_summary(read: Call) -> str:
+    """Like `read_text`, but give only the size of a set."""
+    key, value = read.result
+    if isinstance(value, list):
+        return f"{read.invoked.node} returned {len(value)} elements for key {value_text(key)}"
+    return read_text(read)

@@ -423,3 +423,7 @@ MODELS: dict[str, type[Model]] = {
 
 def _as_text(value: object) -> str:
     return "" if value is None else str(value)
+
+
+OPERATIONS_WITH_RESULT = frozenset().union(*(model.result_operations for model in MODELS.values()))
+"""Operations whose result reports always show, even if it is null."""

@@ -13,16 +13,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import (
-    MAX_EXAMPLES,
-    audit_evidence,
-    client_name,
-    event_evidence,
-    legs_text,
-    operation_evidence,
-    value_text,
-)
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
+from chaosctl.analysis.checks.transactions.conservation import audit_evidence
+from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.history.balances import (
     Audit,
     Legs,

@@ -17,11 +17,11 @@ prepare until it commits or aborts. A *heuristic decision* ends that doubt witho
 """
 
 from operator import attrgetter
-from typing import Literal
 
 from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, untested_if_disk_lost
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, audit_evidence, event_evidence
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
+from chaosctl.analysis.checks.transactions.conservation import audit_evidence
 from chaosctl.analysis.history.balances import Replay, replays_of
 from chaosctl.analysis.history.deliveries import dead_letters
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
@@ -46,7 +46,7 @@ from chaosctl.analysis.history.transactions import (
     transfer_id_of,
 )
 from chaosctl.analysis.verdict.advice import still_settling, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, overdue, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 from chaosctl.support.units import NS_PER_S
 
 
@@ -84,10 +84,17 @@ class SingleEffect:
         commit_count = sum(len(branch.events_of_type(Committed)) for branch in branches_of(recording))
         if not commit_count:
             return too_few_operations(recording, "No transaction was committed.")
-        finding = _find_second_commit(recording)
-        if finding is None or finding.result is Verdict.UNKNOWN:
-            finding = _find_unexplained_balances(recording) or finding  # A certain violation comes first.
-        return finding or passed("No transaction was committed twice on one node.", commits=commit_count)
+
+        inconclusive = None  # A second commit that a lost disk may explain. Any certain violation comes first.
+        for branch in branches_of(recording):
+            commits = branch.events_of_type(Committed)
+            if len(commits) > 1:
+                why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
+                if branch.node not in nodes_with_disk_loss(recording):
+                    return violated(why, *map(_step_evidence, commits[:2]))
+                inconclusive = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK_ADVICE}")
+        why = "No transaction was committed twice on one node."
+        return _find_unexplained_balances(recording) or inconclusive or passed(why, commits=commit_count)
 
 
 class NothingInDoubt:
@@ -123,13 +130,13 @@ class NothingReserved:
         # later step may release one. So a list counts only if its node has no such transaction and did nothing after.
         last_events = {event.node: event for event in events_of(recording, Frozen, Prepared, Committed, Aborted)}
         in_doubt = {branch.node for branch in branches_of(recording) if branch.is_in_doubt}
-        audits = [event for node, event in last_events.items() if isinstance(event, Frozen) and node not in in_doubt]
-        if not audits:
+        lists = [event for node, event in last_events.items() if isinstance(event, Frozen) and node not in in_doubt]
+        if not lists:
             return still_settling(recording, "During every audit, a transaction was in doubt.")
 
-        leaks = [audit for audit in audits if audit.accounts]
+        leaks = [frozen for frozen in lists if frozen.accounts]
         if not leaks:
-            return passed("At the end, no money was reserved.", audits=len(audits))
+            return passed("At the end, no money was reserved.", audits=len(lists))
         amounts = ", ".join(f"{amount} of {account}" for account, amount in leaks[0].accounts.items())
         why = f"At the end, {leaks[0].node} still reserves {amounts}, but no transaction needs it."
         evidence = event_evidence(leaks[0], f"still had {amounts} reserved")
@@ -144,21 +151,17 @@ class HeuristicsTold:
     def judge(self, recording: Recording) -> CheckResult:
         heuristics = {(event.node, event.gid): event for event in events_of(recording, HeuristicDecision)}
         damage_reports = {(event.node, event.gid): event for event in events_of(recording, HeuristicMixed)}
-        wrong_heuristics = {
-            node_and_gid: event
-            for node_and_gid, event in heuristics.items()
-            if event.decision != _coordinator_decision(recording, event.gid)
-        }
-        counts = {"heuristic": len(heuristics), "mixed": len(wrong_heuristics), "told": len(damage_reports)}
+        wrong = {branch: event for branch, event in heuristics.items() if _contradicts_coordinator(recording, event)}
+        counts = {"heuristic": len(heuristics), "mixed": len(wrong), "told": len(damage_reports)}
 
-        for node_and_gid, report in damage_reports.items():
-            if node_and_gid not in wrong_heuristics:
+        for branch, report in damage_reports.items():
+            if branch not in wrong:
                 text = f"reported damage to {report.gid}"
                 why = f"{report.node} {text}, but its decision was right."
                 return untested_if_disk_lost(recording, violated(why, event_evidence(report, text), **counts))
 
-        for node_and_gid, event in wrong_heuristics.items():
-            if node_and_gid not in damage_reports and event.time <= settled_by_ns(recording):
+        for branch, event in wrong.items():
+            if branch not in damage_reports and event.time <= settled_by_ns(recording):
                 text = f"decided {event.decision} on {event.gid}"
                 why = f"{event.node} {text}. This was wrong, and it never reported that."
                 evidence = event_evidence(event, text)
@@ -235,19 +238,6 @@ def _report_partial_commit(recording: Recording, transaction: Transaction, missi
 # Transactions that took effect twice.
 
 
-def _find_second_commit(recording: Recording) -> CheckResult | None:
-    """Find a branch with two commits. The result is unknown if all such branches are on disks that lost data."""
-    inconclusive = None
-    for branch in branches_of(recording):
-        commits = branch.events_of_type(Committed)
-        if len(commits) > 1:
-            why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
-            if branch.node not in nodes_with_disk_loss(recording):
-                return violated(why, *map(_step_evidence, commits[:2]))
-            inconclusive = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK_ADVICE}")
-    return inconclusive
-
-
 def _find_unexplained_balances(recording: Recording) -> CheckResult | None:
     """Find a node whose commits do not add up to its final balances: it may have applied one twice without an event."""
     for replay in replays_of(recording):
@@ -273,12 +263,11 @@ def _report_unexplained_balances(replay: Replay) -> CheckResult:
 # Heuristic decisions.
 
 
-def _coordinator_decision(recording: Recording, gid: str) -> Literal["commit", "abort"]:
-    """Return the coordinator's decision. Without one, the transaction is presumed to abort."""
-    transaction = transactions_of(recording).get(gid)
-    if transaction and any(event.decision == "commit" for event in transaction.decisions):
-        return "commit"
-    return "abort"
+def _contradicts_coordinator(recording: Recording, heuristic: HeuristicDecision) -> bool:
+    """Compare it with the coordinator's decision. Without one, the transaction is presumed to abort."""
+    transaction = transactions_of(recording).get(heuristic.gid)
+    is_committed = transaction and any(event.decision == "commit" for event in transaction.decisions)
+    return heuristic.decision != ("commit" if is_committed else "abort")
 
 
 # Wording.

@@ -20,7 +20,6 @@ from typing import NamedTuple
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
-    audit_evidence,
     client_name,
     count_text,
     event_evidence,
@@ -77,6 +76,12 @@ class Conservation:
         if is_replicated:
             return _judge_replicas(audits, sum(opening.values()))
         return _judge_shards(recording, audits, opening)
+
+
+def audit_evidence(audit: Audit) -> Evidence:
+    """Cite a final audit: a client's read of all balances on one node, at the end of the run."""
+    text = f"the final audit of {audit.node} found {sum(audit.balances.values())} on {len(audit.balances)} accounts"
+    return operation_evidence(audit.call.last, text)
 
 
 def _judge_reads(recording: Recording) -> CheckResult:

@@ -24,14 +24,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from chaosctl.analysis.checks.evidence import (
-    MAX_EXAMPLES,
-    changes_text,
-    client_name,
-    event_evidence,
-    operation_evidence,
-)
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reported, Succeeded
+from chaosctl.analysis.checks.transactions.transfers import changes_text
 from chaosctl.analysis.history.balances import (
     Commit,
     balance_reads,

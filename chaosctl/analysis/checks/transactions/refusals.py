@@ -13,8 +13,9 @@ from collections.abc import Iterable
 from itertools import accumulate
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import client_name, event_evidence, legs_text, operation_evidence
+from chaosctl.analysis.checks.evidence import client_name, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
+from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.history.balances import legs_of, opening_balances, transfer_calls, uses_database_server
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss

@@ -14,10 +14,11 @@ For example, a transfer of 5 from a0 to a1 may end with these commits:
 """
 
 from collections import Counter, defaultdict
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import untested_if_disk_lost
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, changes_text, event_evidence, legs_text, operation_evidence
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.balances import Commit, Legs, calls_by_legs
 from chaosctl.analysis.history.calls import Call
@@ -147,6 +148,22 @@ def _compare_counts(
         why = f"{len(accepted)} transfers of {transfer_text} were accepted, but {refused} of {len(calls)} were refused."
         return violated(why, *(event_evidence(event, f"accepted {event.gid}") for event in accepted[:MAX_EXAMPLES]))
     return None
+
+
+def legs_text(legs: Legs) -> str:
+    """Format a transfer as "5 from a0 to a1", and an order as a list of its changes.
+
+    `legs` has an (account, change) pair for each account. A transfer has two, and its source has the negative change.
+    """
+    if len(legs) == 2:
+        (source, _), (dest, amount) = sorted(legs, key=lambda leg: leg[1])
+        return f"{amount} from {source} to {dest}"
+    return ", ".join(f"{change:+} on {account}" for account, change in legs)
+
+
+def changes_text(changes: Iterable[tuple[str, int]]) -> str:
+    """Format changes of balances as "a0 -5, a1 +5"."""
+    return ", ".join(f"{account} {change:+}" for account, change in changes)
 
 
 def _effects_text(effects: Effects) -> str:
