@@ -26,6 +26,7 @@ PRINTED_BY = COMMAND_FILES | {
     "experiment/toml/diagnostics.py": "run validate sweep explore compare",
     "experiment/toml/overrides.py": "run validate sweep explore compare",
     "experiment/maelstrom.py": "test",
+    "experiment/nemeses.py": "test",
     "reports/searches/baseline_text.py": "run report sweep",
     "reports/searches/compare_text.py": "compare",
     "reports/searches/explore_text.py": "explore",
