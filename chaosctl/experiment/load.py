@@ -19,6 +19,7 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.compose.project import is_compose_file
 from chaosctl.experiment.compose.services import add_compose_services
 from chaosctl.experiment.compose.starter import read_experiment_file
+from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.services.short_form import expand_short_form, with_service_names
@@ -43,7 +44,7 @@ from chaosctl.experiment.validation.tables import (
 )
 from chaosctl.experiment.validation.thresholds import convert_thresholds
 from chaosctl.experiment.values import TomlTable, toml_text
-from chaosctl.experiment.variables import fill_plain_variables, hide_secrets
+from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.support.errors import BadInput
 
 NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")

@@ -52,7 +52,7 @@ def resolve_command(command: Sequence[str], toml_file: Path, key: str) -> list[s
 
 def _require_environment_variables(experiment: Experiment, toml_file: Path) -> None:
     """Raise BadInput for a `${NAME}` that the environment lacks."""
-    for name in references(tables_with_secrets(as_written(experiment))):
+    for name in references(list(tables_with_secrets(as_written(experiment)).values())):
         is_given_to_scenario = experiment.workload.scenario and name in ("BASE_URL", "CHAOSCTL_ID")
         if name not in os.environ and not is_given_to_scenario:
             raise BadInput(f"{_location_of(name, toml_file)}: {unset_variable_text(name)}")

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from urllib.parse import unquote
 
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService
-from chaosctl.experiment.variables import EMBEDDED_SECRETS, SECRET_KEY
+from chaosctl.experiment.literal_secrets import EMBEDDED_SECRETS, SECRET_KEY
 from chaosctl.support import masking
 
 OTHER_SECRET_KEY = re.compile(r"(^|_)(secret|password|token)_|(key|key_base|salt|pwd|dsn)$", re.IGNORECASE)

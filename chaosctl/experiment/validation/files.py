@@ -7,6 +7,7 @@ like those in `start`: they declare ports and links. The text may hold secrets, 
 from contextlib import suppress
 from pathlib import Path, PurePath
 
+from chaosctl.experiment.literal_secrets import register_secrets_in
 from chaosctl.experiment.model import ServiceTable
 from chaosctl.experiment.services.placeholders import placeholders, read_template, words_to_fill
 from chaosctl.experiment.services.short_form import service_tables
@@ -15,7 +16,6 @@ from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.requests import placeholder_error
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import TomlTable
-from chaosctl.experiment.variables import register_secrets_in
 from chaosctl.support.errors import Diagnostic
 from chaosctl.support.masking import expand
 
