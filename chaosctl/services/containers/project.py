@@ -14,7 +14,7 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from chaosctl.experiment.compose.credentials import hide_project_secrets
+from chaosctl.experiment.compose.credentials import hide_project_secrets, store_secret
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
 from chaosctl.experiment.compose.servers import access_to, data_folders
 from chaosctl.experiment.compose.services import unsafe_settings
@@ -56,7 +56,7 @@ class Containers:
 
         variables = masking.expand(system.environment)
         original = read_project([Path(file) for file in system.compose_files], variables)
-        self._hide_password = hide_project_secrets(original)
+        hide_project_secrets(original)
         self._service_of_node = {node: name for name in system.services for node in system.replicas().get(name, [name])}
         services = {node: self._service_to_start(name, original) for node, name in self._service_of_node.items()}
 
@@ -91,7 +91,8 @@ class Containers:
         if not table.kind:
             return container
         port, login = access_to(project.services[node], project.original, table.kind, masking.expand(table.url))
-        return replace(container, server_port=port, login=replace(login, password=self._hide_password(login.password)))
+        password = store_secret(project.original, login.password)
+        return replace(container, server_port=port, login=replace(login, password=password))
 
     # Creating and removing
 
