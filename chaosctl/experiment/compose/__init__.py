@@ -1,6 +1,6 @@
 """`[system] compose = "compose.yaml"`: takes the services of an experiment from a Compose project.
 
-project.py reads the project, credentials.py finds its secrets, servers.py recognises its databases and brokers, and
-services.py fills in `[system.services]`. starter.py writes experiments for a project. None of this needs a running
-engine. `services/containers/` starts the containers.
+project.py reads the project, credentials.py finds its secrets, safety.py its unsafe settings, and servers.py its
+databases and brokers. services.py fills in `[system.services]`, and starter.py writes experiments. None of this needs a
+running engine. `services/containers/` starts the containers.
 """

@@ -12,11 +12,10 @@ This runs on raw TOML before validation, so values of the wrong type are skipped
 """
 
 import re
-from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Mount, is_compose_file, read_project
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, is_compose_file, read_project
+from chaosctl.experiment.compose.safety import unsafe_settings
 from chaosctl.experiment.compose.servers import has_append_only_file, kind_of
 from chaosctl.experiment.model import SINGLE_SERVICE_NAME
 from chaosctl.experiment.services.short_form import service_tables
@@ -41,38 +40,23 @@ OTHER_PROTOCOL_PORTS = {22, 25, 443, 465, 587, 1025, 1433, 1883, 2181, 2345, 422
 OTHER_PROTOCOL_PORTS |= {27017, 35729, 50051}
 """Ports that usually speak no plain HTTP: those of mail, TLS, debuggers, brokers and databases."""
 
-HOST_KEYS = ("network_mode", "pid", "ipc")
-"""With these keys, a container can join the namespace of this machine or of another container."""
-
-PRIVILEGE_KEYS = ("privileged", "devices", "use_api_socket", "provider")
-
-HARMLESS_CAPABILITY = re.compile(
-    r"(CAP_)?(AUDIT_WRITE|CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|MKNOD|NET_BIND_SERVICE|NET_RAW|SET(FCAP|GID|PCAP|UID)"
-    r"|SYS_CHROOT|IPC_LOCK|SYS_NICE|SYS_PTRACE|SYS_RESOURCE)",
-    re.IGNORECASE,
-)
-"""Docker's defaults, and four that concern only the container's own processes.
-
-With others, a container could reach this machine (SYS_ADMIN), or undo its anchor's rules and call out (NET_ADMIN).
-"""
-
 
 def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Add the services of the Compose project to a parsed file, if it names one. Raises BadInput."""
     system = data.get("system")
     if not isinstance(system, dict) or "compose" not in system:
         return
-    tables = service_tables(system)
-    if tables and all("container" in table for table in tables.values()):  # A run has saved this experiment.
+    own_tables = service_tables(system)
+    if own_tables and all("container" in table for table in own_tables.values()):  # A run has saved this experiment.
         return
 
-    if is_compose_file(Path(diagnostics.file)) and "workload" not in data and not tables:
+    if is_compose_file(Path(diagnostics.file)) and "workload" not in data and not own_tables:
         command = f"chaosctl explore {shell_argument(diagnostics.file)} -- pytest tests/test_checkout.py"
         raise BadInput(f"{diagnostics.file}: needs a test of yours that sends requests to $BASE_URL, as in: {command}")
 
     project = _read_project(system, diagnostics)
     services = _services_to_start(system, project, diagnostics)
-    for name in tables.keys() - services.keys():
+    for name in own_tables.keys() - services.keys():
         problem = unknown_name_text("service", name, list(services))
         advice = "Each service must be in the Compose file. COMPOSE_PROFILES selects profiles."
         diagnostics.add(("system", "services", name), f"{problem} {advice}", at_key=True)
@@ -83,12 +67,13 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
             diagnostics.add(("system", "compose"), f"{service.name} {setting}, so it could touch real data. {advice}")
     diagnostics.raise_if_any()
 
-    written = system.get("services", {})
-    if isinstance(written, dict) and len(written) == len(tables):  # Otherwise validation says what is no table.
-        derived = derive_tables(services, project)
-        system["services"] = {name: _merge(table, tables.get(name, {})) for name, table in derived.items()}
-        _link_unmentioned_services(system["services"])
-        _add_http_addresses(system["services"], services, diagnostics)
+    if system.get("services", {}) != own_tables:  # Something there is no table, which validation reports.
+        return
+    derived_tables = derive_tables(services, project)
+    tables = {name: _merge(table, own_tables.get(name, {})) for name, table in derived_tables.items()}
+    _link_unmentioned_services(tables)
+    _add_http_addresses(tables, services, diagnostics)
+    system["services"] = tables
 
 
 def absolute_compose_files(system: TomlTable, folder: Path) -> None:
@@ -138,38 +123,10 @@ def _name_in_experiment(name: str) -> str:
     return f"{name}_" if is_reserved_name(name) or name == SINGLE_SERVICE_NAME else name
 
 
-def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterator[str]:
-    """Yield the settings that reach beyond the containers and volumes which chaosctl creates."""
-    settings = service.settings
-    for key in HOST_KEYS:
-        if re.match("host|container:|service:", settings.get(key, "")):
-            yield f"has `{key}: {settings[key]}`"
-    yield from (f"has `{key}`" for key in PRIVILEGE_KEYS if settings.get(key))
-    yield from (
-        f"has `cap_add: {name}`" for name in settings.get("cap_add", ()) if not HARMLESS_CAPABILITY.fullmatch(name)
-    )
-    # This option lets a container write to /proc/sys, and so start programs on this machine.
-    yield from (f"has `security_opt: {text}`" for text in settings.get("security_opt", ()) if "systempaths" in text)
-    yield from (f"has the volumes of {name}" for name in settings.get("volumes_from", ()) if "container:" in name)
-
-    external = {name for name, volume in project.settings.get("volumes", {}).items() if (volume or {}).get("external")}
-    for volume in settings.get("volumes", ()):
-        if volume["type"] == "volume" and volume.get("source") in external:
-            yield f'has the external volume "{volume["source"]}"'
-    for mount in service.mounts:
-        with suppress(PermissionError):
-            if _has_sockets(mount):
-                yield f"mounts {mount.source}, where sockets of this machine are"
-
-
-def _has_sockets(mount: Mount) -> bool:
-    """Even a read-only mount lets a container use a socket, such as the engine's or that of a database in /tmp."""
-    source = mount.source
-    is_in_run = source.is_relative_to("/run") and not source.is_relative_to("/run/media")  # USB disks are there.
-    if is_in_run or Path("/run").is_relative_to(source) or source.suffix == ".sock" or source.is_socket():
-        return True
-    # A writable folder is copied, without its sockets.
-    return not mount.is_writable and source.is_dir() and any(path.is_socket() for path in source.iterdir())
+def _as_texts(value: object) -> list[str]:
+    """Return a text or a list of texts as a list, and [] for any other value."""
+    items = value if isinstance(value, list) else [value]
+    return list(map(str, items)) if all(isinstance(item, str) for item in items) else []
 
 
 # The tables of the services.
@@ -210,7 +167,8 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
 def _merge(derived: TomlTable, own: TomlTable) -> TomlTable:
     """Return a table with the file's keys on top. `kind = ""` says that a service is no server."""
     own = {key: value for key, value in own.items() if key != "container"}
-    if own.get("once") is True or own.get("kind", derived.get("kind")) != derived.get("kind"):
+    has_other_kind = "kind" in own and own["kind"] != derived.get("kind")
+    if has_other_kind or own.get("once") is True:  # We guessed wrongly what the service is, so drop those guesses.
         derived = {key: derived[key] for key in ("container", "start_timeout")}
     return {key: value for key, value in (derived | own).items() if (key, value) != ("kind", "")}
 
@@ -219,6 +177,7 @@ def _mentions(service: ComposeService, other: ComposeService) -> bool:
     """Return whether a service's variables or command have another one's name, as a host or as a word by itself."""
     text = " ".join([*service.environment.values(), *service.command])
     names = "|".join(map(re.escape, other.host_names))
+    # For "db", this finds "postgresql://db/shop", "app@db" and "db:5432", but not "mydb:5432" or "//db.example.com".
     is_host = re.search(rf"(//|@)({names})(?![\w.@-])|(?<![\w.-])({names}):\d", text)
     return bool(is_host) or any(name in service.environment.values() for name in other.host_names)
 
@@ -246,7 +205,12 @@ def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
                 program["container"]["uses"].append(name)
 
 
-# Where clients send their requests.
+def _programs(tables: dict[str, TomlTable]) -> list[str]:
+    """Return the user's programs that keep running."""
+    return [name for name, table in tables.items() if not any(table.get(key) for key in ("kind", "once", "stub"))]
+
+
+# The key `ready`, which says where clients send their requests.
 
 
 def entry_choices(tables: dict[str, TomlTable], services: dict[str, ComposeService]) -> list[tuple[str, str]]:
@@ -278,20 +242,9 @@ def _add_http_addresses(
     diagnostics.raise_if_any()
 
 
-def _programs(tables: dict[str, TomlTable]) -> list[str]:
-    """Return the user's programs that keep running."""
-    return [name for name, table in tables.items() if not any(table.get(key) for key in ("kind", "once", "stub"))]
-
-
 def _http_addresses(service: ComposeService) -> list[str]:
     """Return the possible values of `ready`. A port that the health check asks over HTTP is certain."""
     ports = [port for port in service.published_ports if port not in OTHER_PROTOCOL_PORTS]
     check = " ".join(service.settings.get("healthcheck", {}).get("test", ()))
     checked_ports = [port for port in ports if re.search(rf"http://[\w.]+:{port}\b", check)]
     return [f"http://{{listen:{port}}}" for port in checked_ports or ports]
-
-
-def _as_texts(value: object) -> list[str]:
-    """Return a text or a list of texts as a list, and [] for any other value."""
-    items = value if isinstance(value, list) else [value]
-    return list(map(str, items)) if all(isinstance(item, str) for item in items) else []

@@ -8,7 +8,8 @@ import re
 from pathlib import Path
 
 from chaosctl.experiment.compose.project import is_compose_file, read_project
-from chaosctl.experiment.compose.services import derive_tables, entry_choices, name_services, unsafe_settings
+from chaosctl.experiment.compose.safety import unsafe_settings
+from chaosctl.experiment.compose.services import derive_tables, entry_choices, name_services
 from chaosctl.experiment.toml.parsing import read_file
 from chaosctl.experiment.values import toml_key, toml_text
 

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from chaosctl.experiment.compose.credentials import hide_project_secrets, store_secret
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
+from chaosctl.experiment.compose.safety import unsafe_settings
 from chaosctl.experiment.compose.servers import access_to, data_folders
-from chaosctl.experiment.compose.services import unsafe_settings
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
 from chaosctl.services.containers.container import Container
