@@ -1,7 +1,7 @@
-"""Experiments that chaosctl writes for a Compose project.
+"""Writes the experiment file for a Compose project.
 
-A Compose file can stand in place of an experiment file, as in `chaosctl explore compose.yaml -- pytest`. It then means
-the experiment that only names it. `chaosctl new application` writes a longer one, for the user to fill in.
+Its opening only names the Compose file. `chaosctl explore compose.yaml -- pytest` uses no more than that.
+`chaosctl new application` adds a scenario and what chaosctl has recognised, for the user to change.
 """
 
 import re
@@ -40,23 +40,25 @@ def compose_starter(file: Path) -> str:
     """Return the experiment to save beside a Compose file. It shows what chaosctl has recognised. Raises BadInput."""
     project = read_project([file], {})
     services = name_services(project)
-    reasons = {name: " and ".join(unsafe_settings(service, project)) for name, service in services.items()}
-    skipped = {name: reason for name, reason in reasons.items() if reason}
+    lines = []
+    skipped = []
+    for name, service in services.items():
+        if reason := " and ".join(unsafe_settings(service, project)):
+            lines.append(f"# {name} {reason}, so it could touch real data.")
+            skipped.append(name)
+    lines += [f"skip = {toml_text(skipped)}  # Services that do not start.", _WORKLOAD, "[system.services]"]
+
     services = {name: service for name, service in services.items() if name not in skipped}
     tables = derive_tables(services, project)
-
-    lines = [f"# {name} {reason}, so it could touch real data." for name, reason in skipped.items()]
-    lines += [f"skip = {toml_text(list(skipped))}  # Services that do not start.", _WORKLOAD, "[system.services]"]
-    choices = entry_choices(tables, services)
-    for number, (name, address) in enumerate(choices):
-        remark = "Or this one." if number else "It gets the requests."
-        lines.append(f"{'# ' if number else ''}{toml_key(name)}.ready = {toml_text(address)}  # {remark}")
+    choices = [f"{toml_key(name)}.ready = {toml_text(address)}" for name, address in entry_choices(tables, services)]
+    if choices:
+        lines.append(f"{choices[0]}  # It gets the requests.")
+        lines += [f"# {choice}  # Or this one." for choice in choices[1:]]
 
     lines.append("# chaosctl has recognised the following. To overrule a line, remove its # and change it.")
     for name, table in tables.items():
-        lines += [
-            f"# {toml_key(name)}.{key} = {toml_text(table[key])}" for key in ("kind", "once", "stub") if key in table
-        ]
+        keys = [key for key in ("kind", "once", "stub") if key in table]
+        lines += [f"# {toml_key(name)}.{key} = {toml_text(table[key])}" for key in keys]
     return _opening(file) + "\n".join(lines) + "\n"
 
 
