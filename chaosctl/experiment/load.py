@@ -22,7 +22,8 @@ from chaosctl.experiment.compose.starter import read_experiment_file
 from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
-from chaosctl.experiment.services.short_form import expand_short_form, with_service_names
+from chaosctl.experiment.placement import with_service_names
+from chaosctl.experiment.services.short_form import expand_short_form
 from chaosctl.experiment.timeouts import timeout_factor
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides

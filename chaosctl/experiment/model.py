@@ -295,7 +295,7 @@ class ServiceTable(Table):
 
 
 class ServiceNames(NamedTuple):
-    """What loading derives from the names of the services (services/short_form.py). No table of the file."""
+    """What loading derives from the names of the services (placement.py). No table of the file."""
 
     own_nodes: Mapping[str, list[str]] = {}
     """The nodes that are named after their service. A service that is not listed has those of `system.nodes`."""

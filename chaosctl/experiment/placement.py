@@ -1,12 +1,15 @@
-"""Which nodes of an experiment play which role, and which of them receive the requests of clients.
+"""The nodes of an experiment: their names, their roles, and which of them receive the requests of clients.
 
 In Paxos with separate roles, for example, n1 may be the proposer and n2 to n4 the acceptors. Clients then talk only to
 n1, because the pattern names the proposer as its `serving_role`. Both the validation and the run need these facts.
+
+A service is a role too: `[system.services.api]` with `replicas = 2` is the role `api`, on the nodes api-1 and api-2.
 """
 
 from typing import NamedTuple
 
-from chaosctl.experiment.model import SystemTable
+from chaosctl.experiment.model import Experiment, ServiceNames, SystemTable
+from chaosctl.experiment.services.short_form import has_named_programs, is_short_form, written_path
 from chaosctl.node.pattern import Pattern
 
 NodesByRole = dict[str, tuple[str, ...]]
@@ -29,3 +32,22 @@ def place_services(system: SystemTable) -> Placement:
     replicas = system.replicas()
     serving_nodes = tuple(node for name in system.client_facing_services() for node in replicas.get(name, ()))
     return Placement(system.nodes_by_service_role(), serving_nodes)
+
+
+def with_service_names(experiment: Experiment) -> Experiment:
+    """Return the experiment with the names of its nodes and roles. Its tables may still have errors."""
+    services = experiment.system.services
+    own_nodes = {name: _node_names(name, table.replicas or 1) for name, table in services.items() if not table.once}
+    # `[system.service]` has no name. So it has the nodes of `system.nodes`, and is a role only in an application.
+    is_named = not is_short_form(services)
+    names = ServiceNames(
+        own_nodes=own_nodes if is_named else {},
+        roles=tuple(own_nodes) if is_named or experiment.has_own_requests else (),
+        paths={name: written_path(services, name) for name in services},
+        has_named_programs=has_named_programs({name: table.kind for name, table in services.items()}),
+    )
+    return experiment.model_copy(update={"system": experiment.system.with_names(names)})
+
+
+def _node_names(service: str, count: int) -> list[str]:
+    return [service] if count == 1 else [f"{service}-{number}" for number in range(1, count + 1)]

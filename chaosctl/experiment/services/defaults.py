@@ -17,9 +17,10 @@ import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.model import APPLICATION_WORKLOAD, Experiment, OperationTable, ServiceTable, SystemTable
+from chaosctl.experiment.placement import with_service_names
 from chaosctl.experiment.services.connections import calls
 from chaosctl.experiment.services.default_plan import default_plan
-from chaosctl.experiment.services.short_form import is_short_form, service_tables, with_service_names
+from chaosctl.experiment.services.short_form import is_short_form, service_tables
 from chaosctl.experiment.services.workloads import DEFAULT_CHECKS, INTERFACES, STANDARD_OPERATIONS, promised_checks
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
