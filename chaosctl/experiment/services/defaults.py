@@ -52,34 +52,16 @@ EVENTUAL_SETTLE_TIME = "10s"
 
 def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
-    workload = data.setdefault("workload", {})
-    if not isinstance(workload, dict) or not isinstance(data.setdefault("expect", {}), dict):
+    if not isinstance(data.setdefault("workload", {}), dict) or not isinstance(data.setdefault("expect", {}), dict):
         return
     draft = _draft(data, catalogue)
-    has_own_requests = _has_own_requests(data, draft.system)
-
     _add_system_defaults(data, draft.system, catalogue, diagnostics)
-    if draft.system.has_named_programs or has_own_requests:
-        data["system"].setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
     if isinstance(network := data.setdefault("network", {}), dict):
         network.setdefault("latency", "0s")  # Real programs have a latency of their own, which is the one to report.
-
-    uses_default_plan = "faults" not in data and "script" not in workload  # A script gets no faults by default.
-    workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
-    if "scenario" in workload:
-        _add_entry(data["system"], draft.system)
-        workload.setdefault("timeout", SCENARIO_TIMEOUT)
-    server = draft.system.tested_server
-    if has_own_requests:
-        workload.setdefault("kind", APPLICATION_WORKLOAD)
-    elif server and (server_class := catalogue.find_system(server.kind)):
-        _add_server_workload(data, draft, server_class)
-    else:
-        _add_program_workload(data, draft, uses_default_plan=uses_default_plan)
-
+    _add_workload(data, draft, catalogue)
     if "eventual" in draft.expect.promises:
         data.setdefault("settle", EVENTUAL_SETTLE_TIME)
-    if uses_default_plan:
+    if _uses_default_plan(data):
         _add_default_plan(data, _draft(data, catalogue), diagnostics)  # A new draft has the defaults from above.
     data.setdefault("duration", DEFAULT_DURATION)
 
@@ -96,7 +78,7 @@ def _draft(data: TomlTable, catalogue: Catalogue) -> Experiment:
 
 
 def _add_system_defaults(data: TomlTable, system: SystemTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-    """Add the keys that follow from the class of each server, and the number of nodes of a single service."""
+    """Add what follows from the class of each server, the number of nodes of a single service, and `on_exit`."""
     tables = service_tables(data["system"])
     if "nodes" in data["system"] and not is_short_form(tables):
         diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
@@ -112,6 +94,8 @@ def _add_system_defaults(data: TomlTable, system: SystemTable, catalogue: Catalo
             owner.setdefault(key, count)
         if is_alone and service.endpoints:
             data.setdefault("faults", [])  # chaosctl cannot isolate programs that it did not start.
+    if system.has_named_programs or _has_own_requests(data, system):
+        data["system"].setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
 
 
 def _add_server_defaults(service: TomlTable, server_class: SystemClass, *, is_tested: bool) -> None:
@@ -136,6 +120,26 @@ def _node_count(service: ServiceTable, server_class: SystemClass | None) -> int 
     return 1 if server_class and not server_class.is_cluster else None
 
 
+# `[workload]` and the checks that follow from it.
+
+
+def _add_workload(data: TomlTable, draft: Experiment, catalogue: Catalogue) -> None:
+    """Add the workload: an application's own requests, or a standard one for a server or for the user's program."""
+    workload = data["workload"]
+    workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
+    if "scenario" in workload:
+        _add_entry(data["system"], draft.system)
+        workload.setdefault("timeout", SCENARIO_TIMEOUT)
+
+    server = draft.system.tested_server
+    if _has_own_requests(data, draft.system):
+        workload.setdefault("kind", APPLICATION_WORKLOAD)
+    elif server and (server_class := catalogue.find_system(server.kind)):
+        _add_server_workload(data, draft, server_class)
+    else:
+        _add_program_workload(data, draft)
+
+
 def _add_entry(raw_system: TomlTable, system: SystemTable) -> None:
     """Choose the program that gets the requests of the scenario, if the file does not and only one can.
 
@@ -147,9 +151,6 @@ def _add_entry(raw_system: TomlTable, system: SystemTable) -> None:
     tables = service_tables(raw_system)
     if len(candidates) == 1 and candidates[0] in tables and not any(table.get("entry") for table in tables.values()):
         tables[candidates[0]]["entry"] = True
-
-
-# `[workload]` and the checks that follow from it.
 
 
 def _has_own_requests(data: TomlTable, system: SystemTable) -> bool:
@@ -176,21 +177,26 @@ def _add_server_workload(data: TomlTable, draft: Experiment, server_class: Syste
     if kind not in INTERFACES:
         return
     data["workload"].setdefault("kind", kind)
-    checks = _checks(kind, draft.expect.promises, is_strict=False)
+    promises = draft.expect.promises
+    checks = promised_checks(kind, promises) if promises else DEFAULT_CHECKS.get(kind, ())
     if kind.startswith("txn-"):
         for server in service_tables(data["system"]).values():
             checks += _isolation_checks(server, server_class)
     data["expect"].setdefault("checks", list(checks))
 
 
-def _add_program_workload(data: TomlTable, draft: Experiment, *, uses_default_plan: bool) -> None:
+def _add_program_workload(data: TomlTable, draft: Experiment) -> None:
     """Add the workload that fits the operations of the user's program, its mix of operations, and its checks."""
     operations = set(_first_operations(draft.system))
     kind = draft.workload.kind or next((kind for kind, fitting in INTERFACES.items() if fitting.fits(operations)), "")
     if kind not in INTERFACES:
         return
     data["workload"].setdefault("kind", kind)
-    data["expect"].setdefault("checks", list(_checks(kind, draft.expect.promises, is_strict=uses_default_plan)))
+    # The promised checks can be stricter: a queue that does not promise "at-least-once" must deliver only once.
+    if draft.expect.promises or _uses_default_plan(data):
+        data["expect"].setdefault("checks", list(promised_checks(kind, draft.expect.promises)))
+    else:
+        data["expect"].setdefault("checks", list(DEFAULT_CHECKS.get(kind, ())))
 
     options = data["workload"].setdefault("options", {})
     if not isinstance(options, dict):
@@ -198,17 +204,8 @@ def _add_program_workload(data: TomlTable, draft: Experiment, *, uses_default_pl
     if kind == "key-value" and "cas" in operations:
         options.setdefault("cas", CAS_SHARE)
     # A stepwise run holds back the dequeues before each fault, so its queue is full enough anyway.
-    if kind == "queue" and not data.get("stepwise", uses_default_plan):
+    if kind == "queue" and not data.get("stepwise", _uses_default_plan(data)):
         options.setdefault("dequeues", DEQUEUE_SHARE)
-
-
-def _checks(workload: str, promises: tuple[str, ...], *, is_strict: bool) -> tuple[str, ...]:
-    """Return the checks of a service whose file names none.
-
-    Promises can also make the checks stricter: a queue that does not promise "at-least-once" must deliver only once.
-    A file without any promise is held to that only if it `is_strict`.
-    """
-    return promised_checks(workload, promises) if promises or is_strict else DEFAULT_CHECKS.get(workload, ())
 
 
 def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[str, ...]:
@@ -224,6 +221,10 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
 # `[[faults]]`.
 
 
+def _uses_default_plan(data: TomlTable) -> bool:
+    return "faults" not in data and "script" not in data["workload"]
+
+
 def _add_default_plan(data: TomlTable, draft: Experiment, diagnostics: Diagnostics) -> None:
     """Add the default faults, with the times and the rate that they need."""
     if not draft.system.node_names():  # Validation reports that.
@@ -234,7 +235,7 @@ def _add_default_plan(data: TomlTable, draft: Experiment, diagnostics: Diagnosti
     data["faults"] = plan.faults
     data.setdefault("duration", duration_text(plan.duration_s))
     if data.setdefault("stepwise", True):
-        # `grace` lets the workload go on after the faults, so that the system can recover. The last step did that.
+        # A stepwise run waits for the recovery from each fault, including the last. So it needs no `grace`.
         data.setdefault("grace", "0s")
 
     if not draft.has_own_requests:  # These get their rate in the warm-up.
