@@ -42,35 +42,6 @@ from chaosctl.experiment.values import TomlTable, parse_duration, short_toml_tex
 T = TypeVar("T", bound=Table)
 
 
-_TOP_LEVEL = ""
-"""The name of the table that holds the keys above the first header."""
-
-_MAIN_TABLES: dict[str, type[Table]] = {
-    _TOP_LEVEL: Experiment,
-    "system": SystemTable,
-    "network": NetworkTable,
-    "disk": DiskTable,
-    "workload": WorkloadTable,
-    "expect": ExpectTable,
-}
-"""The tables to search when a key appears in the wrong one."""
-
-_MISSING_TOP_LEVEL_MESSAGES = {
-    "name": 'is missing. Write name = "my-test" at the top of the file.',
-    "duration": 'is missing. Write duration = "10s" at the top of the file.',
-    "system": "is missing. Add a table [system].",
-}
-
-
-class _SelectedModel(NamedTuple):
-    """The model that a table's tag selects, and the table with its tag corrected."""
-
-    model: type[Table]
-    raw: TomlTable
-    knows_all_keys: bool
-    """False if the tag matches no subclass, so that `model` is only the base class."""
-
-
 class _Tag(NamedTuple):
     """The key that selects a subclass of `base_model`, and its valid values."""
 
@@ -99,17 +70,14 @@ class TableBuilder:
 
     def build(self, model: type[T], raw: TomlTable, path: KeyPath = ()) -> T:
         """Build a table from parsed TOML, and report its errors. Invalid fields get their default or None."""
-        subclass, raw, knows_all_keys = self._select_model(model, raw, path)
+        subclass, raw = self._select_model(model, raw, path)
         fields = _fields_by_key(subclass)
-        if knows_all_keys:
-            raw = self.reporter.correct_keys(subclass, raw, path, list(fields))
+        raw = self.reporter.correct_keys(subclass, raw, path, list(fields))
 
         # We build nested tables ourselves, so that each recovers from its own errors. pydantic then accepts them as
         # they are. TOML has no null, so None can only mean that a value was invalid and has been reported.
         values = {}
         for key, raw_value in raw.items():
-            if key not in fields:
-                continue
             value = self._build_value(fields[key], raw_value, (*path, key))
             if value is not None:
                 values[key] = value
@@ -123,24 +91,24 @@ class TableBuilder:
                     values.pop(str(error["loc"][0]), None)
         return cast("T", _with_fallbacks(subclass, values))
 
-    def _select_model(self, model: type[Table], raw: TomlTable, path: KeyPath) -> _SelectedModel:
-        """Select the subclass of a tagged model, or of `[system]`. Other models stay as they are."""
+    def _select_model(self, model: type[Table], raw: TomlTable, path: KeyPath) -> tuple[type[Table], TomlTable]:
+        """Return the subclass for a tagged model or for `[system]`, and the table with its tag corrected."""
         if model is FaultTable:
             tag = _Tag("kind", "fault", FaultTable, self.catalogue.faults, self.catalogue.load_fault)
         elif model is Latency:
             tag = _Tag("distribution", "distribution", Latency, tuple(DISTRIBUTIONS), DISTRIBUTIONS.__getitem__)
         else:
-            return _SelectedModel(self.system_table if model is SystemTable else model, raw, knows_all_keys=True)
+            return (self.system_table if model is SystemTable else model), raw
         return self._select_by_tag(tag, raw, path)
 
-    def _select_by_tag(self, tag: _Tag, raw: TomlTable, path: KeyPath) -> _SelectedModel:
+    def _select_by_tag(self, tag: _Tag, raw: TomlTable, path: KeyPath) -> tuple[type[Table], TomlTable]:
         """Select a model by the table's tag, or by the closest valid name if the tag is misspelt."""
         misspelt_key = find_misspelling(tag.key, raw)
         if misspelt_key is not None:
             raw = self.reporter.correct_misspelt_key(raw, misspelt_key, tag.key, path)
         name = raw.get(tag.key)
         if isinstance(name, str) and name in tag.names:
-            return _SelectedModel(tag.load_model(name), raw, knows_all_keys=True)
+            return tag.load_model(name), raw
 
         tag_path = (*path, tag.key)
         if name is None:
@@ -151,10 +119,11 @@ class TableBuilder:
             self.diagnostics.add(tag_path, unknown_name_text(tag.noun, name, tag.names))
             closest = nearest_name(name, tag.names)
             if closest is not None:
-                return _SelectedModel(tag.load_model(closest), {**raw, tag.key: closest}, knows_all_keys=True)
+                return tag.load_model(closest), {**raw, tag.key: closest}
 
         # The base class still checks the keys that all kinds share. The empty tag keeps pydantic from reporting it too.
-        return _SelectedModel(tag.base_model, {**raw, tag.key: ""}, knows_all_keys=False)
+        shared = {key: value for key, value in raw.items() if key in _fields_by_key(tag.base_model)}
+        return tag.base_model, {**shared, tag.key: ""}
 
     def _build_value(self, field: FieldInfo, value: object, path: KeyPath) -> object:
         """Build the tables within a field's value. Return None if a table is required and the value is not one."""
@@ -172,14 +141,10 @@ class TableBuilder:
 
     def _build_named_tables(self, model: type[Table], raw: TomlTable, path: KeyPath) -> dict[str, object]:
         """Build tables whose names the user chooses, as in `[system.services]`. Other values are left out."""
-        tables = {}
-        for name, value in raw.items():
-            table = self._build_table(model, value, (*path, name), must_be_table=True)
-            if table is not None:
-                tables[name] = table
-        return tables
+        tables = {name: self._build_table(model, value, (*path, name)) for name, value in raw.items()}
+        return {name: table for name, table in tables.items() if table is not None}
 
-    def _build_table(self, model: type[Table], value: object, path: KeyPath, *, must_be_table: bool) -> object:
+    def _build_table(self, model: type[Table], value: object, path: KeyPath, *, must_be_table: bool = True) -> object:
         """Build one nested table. Any other value is an error if `must_be_table`, and is otherwise left as it is."""
         if isinstance(value, dict):
             return self.build(model, value, path)
@@ -217,12 +182,8 @@ class TableBuilder:
             )
             return None
 
-        tables = []
-        for index, item in enumerate(value):
-            table = self._build_table(model, item, (*path, index), must_be_table=True)
-            if table is not None:
-                tables.append(table)
-        return tables
+        tables = [self._build_table(model, item, (*path, index)) for index, item in enumerate(value)]
+        return [table for table in tables if table is not None]
 
     def _header_name(self, path: KeyPath) -> str:
         """Return a table's name as in its TOML header, which has no list indexes."""
@@ -261,6 +222,28 @@ def _convert_to_field_type(field: FieldInfo, value: object) -> object:
         return value
     strict = ConfigDict(strict=True, arbitrary_types_allowed=True)
     return TypeAdapter(field.rebuild_annotation(), config=strict).validate_python(value)
+
+
+# The wording of the errors.
+
+_TOP_LEVEL = ""
+"""The name of the table that holds the keys above the first header."""
+
+_MAIN_TABLES: dict[str, type[Table]] = {
+    _TOP_LEVEL: Experiment,
+    "system": SystemTable,
+    "network": NetworkTable,
+    "disk": DiskTable,
+    "workload": WorkloadTable,
+    "expect": ExpectTable,
+}
+"""The tables to search when a key appears in the wrong one."""
+
+_MISSING_TOP_LEVEL_MESSAGES = {
+    "name": 'is missing. Write name = "my-test" at the top of the file.',
+    "duration": 'is missing. Write duration = "10s" at the top of the file.',
+    "system": "is missing. Add a table [system].",
+}
 
 
 class _Item(NamedTuple):
