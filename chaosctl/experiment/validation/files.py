@@ -21,28 +21,32 @@ from chaosctl.support.masking import expand
 
 
 def read_templates(data: TomlTable, diagnostics: Diagnostics) -> None:
-    """Replace the path of each template in a parsed file by the keys of a `FileTable`.
-
-    A saved experiment has these keys already. It can be checked without the template, so that may be missing.
-    """
+    """Replace the path of each template in a parsed file by the keys of a `FileTable`."""
     system = data.get("system")
-    for service_name, service in service_tables(system if isinstance(system, dict) else {}).items():
-        files = service.get("files")
-        for name, entry in list(files.items()) if isinstance(files, dict) else ():
-            path = ("system", "services", service_name, "files", name)
-            if isinstance(entry, str):
-                template = (Path(diagnostics.file).parent / expand(entry)).absolute()
-                try:
-                    service["files"][name] = _file_table(str(template))
-                except OSError as error:
-                    diagnostics.add(path, f"cannot read {template}: {error.strerror}.")
-                    del service["files"][name]
-            elif isinstance(entry, dict) and isinstance(entry.get("template"), str):
-                with suppress(OSError):
-                    entry.update(_file_table(entry["template"]))
-            else:
-                diagnostics.add(path, 'must be the path of a template. Put a name with a dot in quotes: "app.ini".')
-                del service["files"][name]
+    for name, service in service_tables(system if isinstance(system, dict) else {}).items():
+        if isinstance(files := service.get("files"), dict):
+            path = ("system", "services", name, "files")
+            tables = {file: _read_entry(entry, (*path, file), diagnostics) for file, entry in files.items()}
+            service["files"] = {file: table for file, table in tables.items() if table is not None}
+
+
+def _read_entry(entry: object, path: KeyPath, diagnostics: Diagnostics) -> TomlTable | None:
+    """Return the keys of a `FileTable` for one value in `files`, or report the value and return None."""
+    # A saved experiment has these keys already. It can be checked without the template, so that may be missing.
+    if isinstance(entry, dict) and isinstance(entry.get("template"), str):
+        with suppress(OSError):
+            entry.update(_file_table(entry["template"]))
+        return entry
+    if not isinstance(entry, str):
+        diagnostics.add(path, 'must be the path of a template. Put a name with a dot in quotes: "app.ini".')
+        return None
+
+    template = (Path(diagnostics.file).parent / expand(entry)).absolute()
+    try:
+        return _file_table(str(template))
+    except OSError as error:
+        diagnostics.add(path, f"cannot read {template}: {error.strerror}.")
+        return None
 
 
 def _file_table(template: str) -> TomlTable:
@@ -56,11 +60,14 @@ def check_files(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     for name, file in service.files.items():
         if not PurePath(name).name or PurePath(name).is_absolute() or ".." in PurePath(name).parts or "{" in name:
             scope.diagnostics.add((*path, name), 'must be a name in {data}, such as "app.ini".', at_key=True)
-        with suppress(OSError):
-            for number, line in enumerate(read_template(file.template).split("\n"), 1):
-                for word in words_to_fill(line):
-                    for placeholder in placeholders(word[0]):
-                        if problem := placeholder_error(placeholder, scope.service_placeholders(), path):
-                            # Without the text of the line, which may have a secret.
-                            error = Diagnostic(file.template, number, word.start() + 1, "", problem)
-                            scope.diagnostics.add_in_other_file(error)
+        with suppress(OSError):  # The template of a saved experiment may be missing.
+            _check_template(scope, file.template, path)
+
+
+def _check_template(scope: Scope, template: str, path: KeyPath) -> None:
+    """Report each invalid placeholder at its place in the template. Do not quote the line, which may have a secret."""
+    for number, line in enumerate(read_template(template).split("\n"), 1):
+        for word in words_to_fill(line):
+            for placeholder in placeholders(word[0]):  # A variable or an escaped word has none.
+                if problem := placeholder_error(placeholder, scope.service_placeholders(), path):
+                    scope.diagnostics.add_in_other_file(Diagnostic(template, number, word.start() + 1, "", problem))
