@@ -12,7 +12,6 @@ Clients send a program's `operations`. Either their names fit a standard workloa
 """
 
 import re
-from abc import ABC, abstractmethod
 from collections.abc import Iterable
 
 from chaosctl.experiment.catalogue import SystemClass
@@ -37,14 +36,8 @@ HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "
 HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
 """The workloads that clients can send as HTTP requests."""
 
-HOST_KEYS = ("start", "after", "folder", "files", "endpoints", "network")
-"""The keys that a container cannot have."""
-
 ONCE_KEYS = ("once", "after", "start", "container", "folder", "environment", "files", "start_timeout")
 """The only keys of a program that runs once, such as a migration."""
-
-RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
-"""A service's name is also a target of faults and a placeholder, so it must not already be one of those."""
 
 MEMBER_PLACEHOLDERS = ("address", "name", "number")
 """The placeholders that the template in `member` may use."""
@@ -58,14 +51,16 @@ def check_service(scope: Scope, name: str) -> None:
     """Report the errors in the table of one service."""
     has_kind = scope.experiment.system.services[name].kind is not None
     service = _Server(scope, name) if has_kind else _Program(scope, name)
-    service.check()
+    service.check_shared_keys()
+    service.check_own_keys()
 
 
 def is_reserved_name(name: str) -> bool:
-    return name in RESERVED_SERVICE_NAMES or is_client(name)
+    """Return whether a name is already a target of faults or a placeholder. The name of a service becomes both."""
+    return name in (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token") or is_client(name)
 
 
-class _Service(ABC):
+class _Service:
     """The table of a service under validation, with the checks that apply to any service."""
 
     def __init__(self, scope: Scope, name: str) -> None:
@@ -76,10 +71,10 @@ class _Service(ABC):
         self.name = name
         self.table = self.system.services[name]
 
-    def check(self) -> None:
+    def check_shared_keys(self) -> None:
         self._check_name()
         if len(self.system.services) == 1:
-            self._check_alone()
+            self._check_only_service()
         else:
             self._check_beside_others()
         self._check_after()
@@ -87,11 +82,6 @@ class _Service(ABC):
             self._check_container()
         else:
             self.reject_keys(("container", "url"), "needs `system.compose`.")
-        self.check_own_keys()
-
-    @abstractmethod
-    def check_own_keys(self) -> None:
-        """Check the keys of this kind of service, and reject those of the other kind."""
 
     def path(self, *keys: str | int) -> KeyPath:
         return ("system", "services", self.name, *keys)
@@ -111,7 +101,7 @@ class _Service(ABC):
             problem = 'is not a valid name. Use letters, digits and "_", such as "mail_worker".'
             self.diagnostics.add(self.path(), problem, at_key=True)
 
-    def _check_alone(self) -> None:
+    def _check_only_service(self) -> None:
         self.reject_keys(("once", "stub", "leave_out"), "needs other services, in [system.services].")
         nodes = self.scope.nodes
         if nodes and not self.table.once and self.table.replicas not in (None, len(nodes)):
@@ -139,7 +129,9 @@ class _Service(ABC):
 
     def _check_container(self) -> None:
         table = self.table
-        self.reject_keys(HOST_KEYS, "does not apply to a container. Change the Compose file instead.")
+        keys_of_processes = ("start", "after", "folder", "files", "endpoints", "network")
+        self.reject_keys(keys_of_processes, "does not apply to a container. Change the Compose file instead.")
+        # chaosctl lists only services that exist, so the user has written or changed this table.
         if table.container and not set(table.container.needs) <= self.system.services.keys():
             self.diagnostics.add(self.path("container"), "is set by chaosctl. Remove it.", at_key=True)
         if table.url and not (table.kind and SERVER_URL_SYNTAX.fullmatch(table.url)):
