@@ -35,7 +35,7 @@ from chaosctl.experiment.validation.effects import check_application
 from chaosctl.experiment.validation.faults import check_faults, check_when
 from chaosctl.experiment.validation.files import read_templates
 from chaosctl.experiment.validation.options import check_options, duration_options
-from chaosctl.experiment.validation.scope import Scope, Selection, select_scope
+from chaosctl.experiment.validation.scope import Scope, Selection, UnknownScope
 from chaosctl.experiment.validation.tables import (
     check_expect,
     check_network,
@@ -77,7 +77,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     if code:
         catalogue = with_own_names(catalogue, data, diagnostics)
 
-    scope_class = select_scope(data, catalogue)
+    scope_class = _select_scope(data, catalogue)
 
     # These steps change the raw TOML in place.
     _remove_unusable_swarm_keys(data, diagnostics)
@@ -123,6 +123,15 @@ def _parse_with_overrides(
     if override_errors:
         raise BadInput(override_errors)
     return data
+
+
+def _select_scope(data: TomlTable, catalogue: Catalogue) -> type[Scope]:
+    """Return the class for the subject that the raw TOML names. Of several, the first in the catalogue counts."""
+    for key in catalogue.subjects:
+        scope_class: type[Scope] = catalogue.load_scope(key)
+        if scope_class.is_named(key, data, catalogue):
+            return scope_class
+    return UnknownScope
 
 
 def _check_semantics(scope: Scope) -> None:

@@ -8,7 +8,14 @@ from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import check_options
-from chaosctl.experiment.validation.scope import GENERIC_TARGETS, LEADER_TARGETS, Scope, Selection, selected_name
+from chaosctl.experiment.validation.scope import (
+    GENERIC_TARGETS,
+    LEADER_TARGETS,
+    Scope,
+    Selection,
+    selected_name,
+    undeclared_text,
+)
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
@@ -27,8 +34,7 @@ class PatternScope(Scope):
     ) -> None:
         super().__init__(experiment, catalogue, diagnostics, selection)
         self.roles = tuple(self.pattern.roles)
-        self.owner_of_names = self.pattern.name
-        self.messages = message_types(tuple(self.pattern.roles.values()))
+        self._messages = message_types(tuple(self.pattern.roles.values()))
 
     # The steps of loading.
 
@@ -185,8 +191,14 @@ class PatternScope(Scope):
         databases = tuple(server_of(node) for node in self.pattern.servers(system.options, placement))
         return (*databases, MESSAGE_BROKER) if self.pattern.broker(system.options) else databases
 
+    def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
+        if self._messages and word not in self._messages:
+            self.diagnostics.add(path, undeclared_text(self.pattern.name, "message", word, self._messages))
+
     def check_event(self, word: str, path: KeyPath) -> None:
-        self.check_declared(word, path, "event", event_names(self.pattern.all_role_classes()))
+        events = event_names(self.pattern.all_role_classes())
+        if events and word not in events:
+            self.diagnostics.add(path, undeclared_text(self.pattern.name, "event", word, events))
 
     def check_point(self, role: str | None, call: str, path: KeyPath) -> None:
         if role is None:

@@ -77,16 +77,10 @@ class Scope:
     """What an error about an unknown target offers, beside nodes and roles."""
 
     roles: tuple[str, ...] | None = ()
-    messages: tuple[str, ...] = ()
-    """The types of messages that the file may name. Empty if nodes may send any type."""
     has_labels = False
     """Whether any text may describe a message, such as "INSERT payments"."""
     can_ask_service_for_leader = False
     """Whether chaosctl polls the nodes for their leader. The nodes of a pattern report it instead."""
-    owner_of_names = "this system"
-    """How an error about an undeclared message or event begins."""
-    leader_advice = ""
-    """How the user could tell chaosctl which node leads, as a sentence after a space."""
 
     def __init__(
         self, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
@@ -212,9 +206,7 @@ class Scope:
             self.diagnostics.add(path, unknown_name_text("node", word, self.nodes))
 
     def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
-        """Accept one of `messages`. With `may_be_label`, accept any text if messages have labels."""
-        if not (may_be_label and self.has_labels):
-            self.check_declared(word, path, "message", self.messages)
+        """Accept a type of message, or with `may_be_label` a label. The user's nodes may send any type."""
 
     def check_event(self, word: str, path: KeyPath) -> None:
         """Accept an event that nodes report. If chaosctl can ask a service for its leader, it sees the changes."""
@@ -234,19 +226,9 @@ class Scope:
         if self.operations is not None and word not in self.operations:
             self.diagnostics.add(path, unknown_name_text("operation", word, self.operations))
 
-    def check_declared(self, word: str, path: KeyPath, noun: str, names: Sequence[str]) -> None:
-        """Accept one of `names`, or any word if the system declares none."""
-        if not names or word in names:
-            return
-        closest = nearest_name(word, names)
-        hint = f'Did you mean "{closest}"?' if closest else f"Valid: {', '.join(names)}."
-        self.diagnostics.add(path, f'{self.owner_of_names} has no {noun} "{word}". {hint}')
-
     def check_leader(self, word: str, path: KeyPath) -> None:
         """Report a reference to the leader if chaosctl cannot tell which node leads."""
-        if not self.can_ask_service_for_leader:
-            problem = f'chaosctl does not know the "{word}" of your own nodes. Name a node, or "random".'
-            self.diagnostics.add(path, problem + self.leader_advice)
+        self.diagnostics.add(path, unknown_leader_text(word))
 
     def serving_nodes(self) -> Sequence[str]:
         """Return the nodes that clients talk to. Call it only if `[system]` has no error."""
@@ -319,13 +301,15 @@ class UnknownScope(Scope):
         pass
 
 
-def select_scope(data: TomlTable, catalogue: Catalogue) -> type[Scope]:
-    """Return the class for the subject that the raw TOML names. Of several, the first in the catalogue counts."""
-    for key in catalogue.subjects:
-        scope_class: type[Scope] = catalogue.load_scope(key)
-        if scope_class.is_named(key, data, catalogue):
-            return scope_class
-    return UnknownScope
+def unknown_leader_text(word: str) -> str:
+    return f'chaosctl does not know the "{word}" of your own nodes. Name a node, or "random".'
+
+
+def undeclared_text(owner: str, noun: str, word: str, names: Sequence[str]) -> str:
+    """Return the error for a message or an event that is none of `names`."""
+    closest = nearest_name(word, names)
+    hint = f'Did you mean "{closest}"?' if closest else f"Valid: {', '.join(names)}."
+    return f'{owner} has no {noun} "{word}". {hint}'
 
 
 def selected_name(data: TomlTable, table: str, key: str, names: Sequence[str]) -> str | None:

@@ -19,7 +19,7 @@ from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.fault_order import has_end
 from chaosctl.experiment.validation.requests import check_placeholders
-from chaosctl.experiment.validation.scope import SUBJECT_KEYS, Scope, Selection
+from chaosctl.experiment.validation.scope import SUBJECT_KEYS, Scope, Selection, undeclared_text, unknown_leader_text
 from chaosctl.experiment.validation.service_keys import check_service
 from chaosctl.experiment.values import TomlTable
 
@@ -37,25 +37,24 @@ class ServicesScope(Scope):
         ("stepwise",),
         ("expect", "promise"),
     )
-    owner_of_names = "chaosctl sees only the requests of clients to a service. It"  # "... has no message"
 
     def __init__(
         self, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
     ) -> None:
         super().__init__(experiment, catalogue, diagnostics, selection)
         system = experiment.system
-        self.roles = tuple(system.nodes_by_service_role())
         self._transport = transport_of(experiment)
         self._has_endpoints = any(service.endpoints for service in system.services.values())
+        server_class = catalogue.find_system(system.tested_server and system.tested_server.kind)
+        self._tests_known_server = server_class is not None
+
+        self.roles = tuple(system.nodes_by_service_role())
         self.has_labels = experiment.is_application
-        if operations := system.operations():  # Without labels, chaosctl sees only these requests and their answers.
-            self.operations = tuple(operations)
-            self.messages = (*operations, *(f"{name}_ok" for name in operations), "error")
+        self.can_ask_service_for_leader = server_class.has_leader() if server_class else system.has_leader_request
         if experiment.workload.scenario:  # Only a run shows its requests.
             self.operations = None
-        tested_class = catalogue.find_system(system.tested_server and system.tested_server.kind)
-        self.can_ask_service_for_leader = tested_class.has_leader() if tested_class else system.has_leader_request
-        self.leader_advice = " Or add `term_led`." if tested_class else " Or add a `leader` request to the service."
+        elif system.operations():
+            self.operations = tuple(system.operations())
 
     @classmethod
     def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
@@ -94,6 +93,17 @@ class ServicesScope(Scope):
             self.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
         self._check_affected_traffic(fault, path)
 
+    def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
+        messages = self._client_messages()
+        if messages and word not in messages and not (may_be_label and self.has_labels):
+            problem = undeclared_text("It", "message", word, messages)
+            self.diagnostics.add(path, f"chaosctl sees only the requests of clients to a service. {problem}")
+
+    def check_leader(self, word: str, path: KeyPath) -> None:
+        if not self.can_ask_service_for_leader:
+            remedy = "`term_led`" if self._tests_known_server else "a `leader` request to the service"
+            self.diagnostics.add(path, f"{unknown_leader_text(word)} Or add {remedy}.")
+
     def service_placeholders(self) -> tuple[str, ...]:
         system = self.experiment.system
         if not system.has_named_programs or system.compose:  # Containers reach each other by their host names.
@@ -107,6 +117,11 @@ class ServicesScope(Scope):
 
     def serving_nodes(self) -> tuple[str, ...]:
         return place_services(self.experiment.system).serving_nodes
+
+    def _client_messages(self) -> tuple[str, ...]:
+        """Return the types of the requests of clients and of their answers, or () if the file has no operations."""
+        operations = self.experiment.system.operations()
+        return (*operations, *(f"{name}_ok" for name in operations), "error") if operations else ()
 
     def _check_promises(self) -> None:
         """Check that the weaker guarantees in `expect.promise` fit the workload."""
@@ -164,7 +179,7 @@ class ServicesScope(Scope):
             return
         for number, fault in enumerate(experiment.faults):
             for selector in (fault, fault.when, getattr(fault, "match", None)):
-                if getattr(selector, "message", None) not in (None, *self.messages):
+                if getattr(selector, "message", None) not in (None, *self._client_messages()):
                     self.diagnostics.add(("faults", number), problem, at_key=True)
 
     def _check_affected_traffic(self, fault: FaultTable, path: KeyPath) -> None:
