@@ -19,9 +19,11 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.compose.project import is_compose_file
 from chaosctl.experiment.compose.services import add_compose_services
 from chaosctl.experiment.compose.starter import read_experiment_file
+from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
-from chaosctl.experiment.services.short_form import expand_short_form, with_service_names
+from chaosctl.experiment.placement import with_service_names
+from chaosctl.experiment.services.short_form import expand_short_form
 from chaosctl.experiment.timeouts import timeout_factor
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
@@ -33,7 +35,7 @@ from chaosctl.experiment.validation.effects import check_application
 from chaosctl.experiment.validation.faults import check_faults, check_when
 from chaosctl.experiment.validation.files import read_templates
 from chaosctl.experiment.validation.options import check_options, duration_options
-from chaosctl.experiment.validation.scope import Scope, Selection, select_scope
+from chaosctl.experiment.validation.scope import Scope, Selection, UnknownScope
 from chaosctl.experiment.validation.tables import (
     check_expect,
     check_network,
@@ -43,7 +45,7 @@ from chaosctl.experiment.validation.tables import (
 )
 from chaosctl.experiment.validation.thresholds import convert_thresholds
 from chaosctl.experiment.values import TomlTable, toml_text
-from chaosctl.experiment.variables import fill_plain_variables, hide_secrets
+from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.support.errors import BadInput
 
 NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
@@ -75,7 +77,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     if code:
         catalogue = with_own_names(catalogue, data, diagnostics)
 
-    scope_class = select_scope(data, catalogue)
+    scope_class = _select_scope(data, catalogue)
 
     # These steps change the raw TOML in place.
     _remove_unusable_swarm_keys(data, diagnostics)
@@ -121,6 +123,15 @@ def _parse_with_overrides(
     if override_errors:
         raise BadInput(override_errors)
     return data
+
+
+def _select_scope(data: TomlTable, catalogue: Catalogue) -> type[Scope]:
+    """Return the class for the subject that the raw TOML names. Of several, the first in the catalogue counts."""
+    for key in catalogue.subjects:
+        scope_class: type[Scope] = catalogue.load_scope(key)
+        if scope_class.is_named(key, data, catalogue):
+            return scope_class
+    return UnknownScope
 
 
 def _check_semantics(scope: Scope) -> None:
