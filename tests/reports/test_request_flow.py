@@ -16,8 +16,9 @@ from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.request_flow import request_flow, trial_flow
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page
-from chaosctl.reports.sequence.diagram import ROWS, Arrow
+from chaosctl.reports.sequence.diagram import ROWS
 from chaosctl.reports.sequence.request import diagram_of_request
+from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import ASCII
 from chaosctl.reports.terminal import full

@@ -4,10 +4,11 @@ import re
 
 import pytest
 
-from chaosctl.reports.sequence import diagram_of
-from chaosctl.reports.sequence.diagram import ROWS, Arrow
-from chaosctl.reports.sequence.nodes import words_for
+from chaosctl.reports.sequence.diagram import ROWS
+from chaosctl.reports.sequence.of_run import diagram_of
+from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.text import diagram_lines
+from chaosctl.reports.sequence.words import words_for
 from chaosctl.reports.symbols import ASCII, UNICODE
 from tests.reports.test_facts import BUILT_IN, Files
 

@@ -19,7 +19,7 @@ from chaosctl.reports import summary
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.sequence import diagram_of
+from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import ResultLine

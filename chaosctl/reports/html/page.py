@@ -27,7 +27,7 @@ from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import draw
 from chaosctl.reports.searches import baseline_text, findings_text
-from chaosctl.reports.sequence import diagram_of
+from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.sequence.diagram import Diagram, Note, Row
+from chaosctl.reports.sequence.diagram import Diagram, Row
+from chaosctl.reports.sequence.steps import Note
 from chaosctl.support.text import printable, shorten
 
 WIDTH = 1000

@@ -17,7 +17,8 @@ from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.history.request_flow import CLIENT, Hop, RequestFlow
 from chaosctl.reports.fault_text import describe_with_times, name_nodes
-from chaosctl.reports.sequence.diagram import ROWS, Arrow, Diagram, Lifeline, Note, Rank, Step
+from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline
+from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
 from chaosctl.support.text import printable
 
 MAX_LABEL_CHARS = 64

@@ -1,14 +1,15 @@
 """Chooses the *scene*: the part of a run on nodes that its sequence diagram shows.
 
-For a failure, that is the faults that led to it, the operations and events of the evidence, and the violation.
-Otherwise it is the first fault and the recovery. Of the many operations in that time it follows a few: the one that the
-fault hit, those of the evidence, and the first that was served again.
+1. The time span. For a failure, it reaches from the faults to blame to the evidence. Otherwise it covers the first
+   fault and the recovery.
+2. The few operations to follow: those of the evidence, and the one that a fault aimed at. If the faults aimed at none,
+   the first that they left unserved and the first that was served again.
 
 A *thread* is an operation with all that it caused, and the *background* is what nodes did on their own (threads.py).
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -23,17 +24,15 @@ from chaosctl.support.units import NS_PER_MS
 # A scene shows only this many of each.
 MAX_FINDINGS = 4
 MAX_FAULTS = 5
-MAX_LEADER_CHANGES = 6
 
 MAX_SCRIPTED_CALLS = 6
-"""A run with no more operations than this is shown with all of them."""
+"""A run with no more operations than this counts as *scripted*, and is shown from its start with all of them."""
 
 MARGIN_NS = 500 * NS_PER_MS
 """How long before a scene the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
 
 MAX_OVERDUE_NS = 50 * NS_PER_MS
 """An operation that was due even earlier before a fault has failed for another reason."""
-
 
 MAX_TRIGGER_NS = 5 * NS_PER_MS
 """An event so close to the start of a fault has triggered it, or is the reaction to it."""
@@ -52,7 +51,7 @@ class Cited:
 
 @dataclass(frozen=True)
 class Scene:
-    """The part of a run that a diagram shows. The fields after `evidence` need the logs: see `choose_scene`."""
+    """The part of a run that a diagram shows. `entries` and `threads` are empty until the logs are read."""
 
     start_ns: int
     end_ns: int
@@ -65,8 +64,6 @@ class Scene:
     """All that the logs have in and around the scene."""
     threads: frozenset[int] = frozenset()
     """The threads whose messages and events are shown."""
-    leadership_messages: frozenset[int] = frozenset()
-    """The messages by which a node won or lost the lead. These matter even if they are periodic."""
 
     @cached_property
     def messages(self) -> list[Sent]:
@@ -75,10 +72,6 @@ class Scene:
     @cached_property
     def events(self) -> list[Emitted]:
         return [entry for entry in self.entries if isinstance(entry, Emitted)]
-
-    def following(self, calls: Iterable[Call]) -> "Scene":
-        """Return a scene that follows these operations too."""
-        return replace(self, calls=self.calls | _by_index(calls))
 
     def spans(self, time_ns: int) -> bool:
         return self.start_ns <= time_ns <= self.end_ns
@@ -101,53 +94,57 @@ class Scene:
 def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     """Return the scene of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
     scene = scene_of_failure(recording, failed) if failed else _scene_of_first_fault(recording)
-    workload = workload_calls(recording)
-    is_short = len(workload) <= MAX_SCRIPTED_CALLS
-    if is_short:
-        scene = replace(scene.following(workload), start_ns=0)
+    scene = _with_logs(recording, scene)
 
+    workload = workload_calls(recording)
+    victim = _thread_aimed_at(scene) if scene.faults else _thread_with_a_loss(scene, workload)
+    threads = {thread for thread in [*_evidence_threads(scene), victim] if thread is not None}
+
+    # So far, a long run that passed follows at most one ordinary operation. A victim shows more, and replaces it.
+    calls = dict(scene.calls) if failed or _is_scripted(recording) or victim is None else {}
+    calls |= _by_index(call for call in workload if call.invoked.index in threads)
+    if scene.faults and victim is None:
+        calls |= _by_index(_calls_of_outage(recording, scene))
+
+    # How a node answered a final read does not explain what it answered.
+    threads.update(index for index, call in calls.items() if not call.invoked.final)
+    return replace(scene, calls=calls, threads=frozenset(threads))
+
+
+def _with_logs(recording: Recording, scene: Scene) -> Scene:
+    """Return the scene with the log entries around its time span, its operations and its evidence."""
+    if _is_scripted(recording):
+        scene = replace(scene, start_ns=0, calls=scene.calls | _by_index(workload_calls(recording)))
     calls = scene.calls.values()
     first_ns = min([scene.start_ns, *(call.invoked.time for call in calls)])
     last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.evidence.last_ns, *(call.ended_ns for call in calls)])
-    scene = replace(scene, entries=entries_between(recording, first_ns - MARGIN_NS, last_ns))
+    return replace(scene, entries=entries_between(recording, first_ns - MARGIN_NS, last_ns))
 
-    threads = set(_evidence_threads(scene))
-    hit = _hit_thread(scene) if scene.faults else _thread_with_a_loss(scene, workload)
-    if hit is not None:
-        threads.add(hit)
-        if not failed and not is_short:  # It replaces the ordinary operation that a run without faults shows.
-            scene = replace(scene, calls={})
-    scene = scene.following(call for call in workload if call.invoked.index in threads)
-    if scene.faults and hit is None:
-        scene = scene.following(_calls_of_outage(recording, scene))
-    # How a node answered a final read does not explain what it answered.
-    threads.update(index for index, call in scene.calls.items() if not call.invoked.final)
 
-    leadership_messages = frozenset(message.row.id for message in _causes_of_leader_changes(recording, scene))
-    return replace(scene, threads=frozenset(threads), leadership_messages=leadership_messages)
+def _is_scripted(recording: Recording) -> bool:
+    return len(workload_calls(recording)) <= MAX_SCRIPTED_CALLS
 
 
 def _by_index(calls: Iterable[Call]) -> dict[int, Call]:
     return {call.invoked.index: call for call in calls}
 
 
-# Its time, faults and evidence.
+# 1. The time span, with its faults and evidence.
 
 
 def _scene_of_first_fault(recording: Recording) -> Scene:
     phases = Phases.of(recording)
     calls = workload_calls(recording)
-    is_short = len(calls) <= MAX_SCRIPTED_CALLS
-    faults = list(phases.faults[: MAX_FAULTS if is_short else 1])
+    faults = list(phases.faults[: MAX_FAULTS if _is_scripted(recording) else 1])
     if not faults:
         first_served = [call for call in calls if call.is_answered][:1]
-        followed = calls if is_short else (first_served or calls[:1])
+        followed = calls if _is_scripted(recording) else (first_served or calls[:1])
         end_ns = max((call.ended_ns for call in followed), default=MARGIN_NS)
         return Scene(0, end_ns, faults, _by_index(followed))
 
     end_ns = max(fault.end_ns for fault in faults)
-    next_start_ns = [fault.start_ns - 1 for fault in phases.faults if fault.start_ns > end_ns][:1]
-    return Scene(faults[0].start_ns, min([end_ns + MARGIN_NS, *next_start_ns]), faults)
+    before_later_faults_ns = [fault.start_ns - 1 for fault in phases.faults if fault.start_ns > end_ns]
+    return Scene(faults[0].start_ns, min([end_ns + MARGIN_NS, *before_later_faults_ns[:1]]), faults)
 
 
 def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
@@ -156,12 +153,11 @@ def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
     calls = _cited_calls(recording, check)
     times_ns = [finding.time_ns for finding in check.evidence if finding.time_ns is not None]
     times_ns += [row.time for call in calls for row in call.rows]
-    early_ns = [time_ns for time_ns in times_ns if time_ns < phases.end_ns]
-    first_ns, decisive_ns = min(early_ns, default=0), max(early_ns, default=phases.end_ns)
-    # Final reads only reveal damage, and what is overdue is only missed at the end. The next fault may be to blame.
-    is_seen_at_the_end = len(early_ns) < len(times_ns) or not times_ns or check.overdue is not None
-
-    faults = _faults_to_blame(phases, check, first_ns, decisive_ns, is_seen_at_the_end=is_seen_at_the_end)
+    in_run_ns = [time_ns for time_ns in times_ns if time_ns < phases.end_ns]
+    first_ns, last_ns = min(in_run_ns, default=0), max(in_run_ns, default=phases.end_ns)
+    # Final reads and missed deadlines reveal damage only when the run ends. A fault after `last_ns` may have done it.
+    is_seen_at_the_end = len(in_run_ns) < len(times_ns) or not times_ns or check.overdue is not None
+    faults = _faults_to_blame(phases, check, first_ns, last_ns, is_seen_at_the_end=is_seen_at_the_end)
 
     ends_ns = [fault.end_ns + MARGIN_NS for fault in faults if is_seen_at_the_end]
     # A fault that is active from time 0 is a condition of the whole run, and does not begin the scene.
@@ -174,7 +170,7 @@ def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
         last_ns=max(times_ns, default=0),
     )
     start_ns = min(starts_ns, default=0) if faults else first_ns
-    return Scene(start_ns, max([decisive_ns, *ends_ns]), faults, _by_index(calls), evidence)
+    return Scene(start_ns, max([last_ns, *ends_ns]), faults, _by_index(calls), evidence)
 
 
 def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
@@ -194,15 +190,15 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
 
 
 def _faults_to_blame(
-    phases: Phases, check: CheckResult, first_ns: int, decisive_ns: int, *, is_seen_at_the_end: bool
+    phases: Phases, check: CheckResult, first_ns: int, last_ns: int, *, is_seen_at_the_end: bool
 ) -> list[FaultPeriod]:
-    """Return the likeliest causes of a failure whose evidence lies between two times."""
+    """Return the faults that the check names, or else those active during its evidence, or else the nearest one."""
     occurrences = {occurrence for finding in check.evidence for occurrence in finding.faults}
     named = [fault for fault in phases.faults if fault.row.occurrence in occurrences]
-    begun = [fault for fault in phases.faults if fault.start_ns <= decisive_ns]
+    begun = [fault for fault in phases.faults if fault.start_ns <= last_ns]
     active = [fault for fault in begun if fault.end_ns >= first_ns]
-    following = phases.faults[len(begun) :][:1] if is_seen_at_the_end else ()
-    return list(named or active or following or begun[-1:])[-MAX_FAULTS:]
+    upcoming = phases.faults[len(begun) :] if is_seen_at_the_end else ()
+    return list(named or active or upcoming[:1] or begun[-1:])[-MAX_FAULTS:]
 
 
 def _went_to_leader(recording: Recording, call: Call) -> bool:
@@ -211,7 +207,7 @@ def _went_to_leader(recording: Recording, call: Call) -> bool:
     return any(term.start_ns <= call.invoked.time < term.end_ns for term in terms)
 
 
-# The operations to follow.
+# 2. The operations to follow.
 
 
 def _calls_of_outage(recording: Recording, scene: Scene) -> list[Call]:
@@ -224,16 +220,16 @@ def _calls_of_outage(recording: Recording, scene: Scene) -> list[Call]:
     if takeover is not None:
         since_ns, node = takeover.start_ns, takeover.node
     elif scene.evidence.calls or scene.evidence.events:
-        return []
+        return []  # The evidence says enough.
     else:
         since_ns, node = (unserved[0].due_ns, unserved[0].invoked.node) if unserved else (scene.start_ns, "")
     served = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
-    # An operation with an argument usually changes something, and so shows more than a read.
+    # Of the first few, prefer one at that node, and one with an argument: it usually shows more than a read.
     served = sorted(served[:20], key=lambda call: (call.invoked.node != node, call.invoked.value is None))
     return served[:1] if scene.evidence.last_ns else unserved + served[:1]
 
 
-def _hit_thread(scene: Scene) -> Thread:
+def _thread_aimed_at(scene: Scene) -> Thread:
     """Return the first thread that a fault aimed at, if any: by a point, a message, or an operator's command."""
     at_points = [event.thread for event in scene.events if event.row.event == "point_reached"]
     aimed = {fault.row.occurrence for fault in scene.faults if "match" in fault.row.details}
@@ -261,42 +257,3 @@ def _evidence_threads(scene: Scene) -> list[int]:
     """Return the first two threads that caused an event of the evidence."""
     events = [event for event in scene.events if event.row.id in scene.evidence.events]
     return list(dict.fromkeys(event.thread for event in events if event.thread is not None))[:2]
-
-
-# The messages that explain a change of leader.
-
-
-def _causes_of_leader_changes(recording: Recording, scene: Scene) -> Iterator[Sent]:
-    """Yield the votes by which a node won the lead, and the message with a newer term by which it lost it."""
-    info = recording.info
-    names = info.leader_event, info.stepped_down_event
-    changes = [event for event in scene.events if event.row.event in names and scene.spans(event.row.time)]
-    for change in changes[:MAX_LEADER_CHANGES]:
-        if change.row.event == info.stepped_down_event:
-            yield from _news_of_later_term(recording, change)
-        else:
-            yield from _winning_exchange(change, scene.messages, info.periodic_messages)
-
-
-def _news_of_later_term(recording: Recording, resignation: Emitted) -> Iterator[Sent]:
-    """Yield the message that made a leader step down, if there is one."""
-    row = resignation.row
-    own_terms = [term.term for term in terms_of(recording) if term.node == row.node and term.start_ns < row.time]
-    for message in resignation.received:
-        term = message.fields.get("term", message.fields.get("epoch"))
-        if isinstance(term, int) and term > max(own_terms, default=0):
-            yield message
-            return
-
-
-def _winning_exchange(victory: Emitted, messages: Sequence[Sent], periodic_types: Sequence[str]) -> Iterator[Sent]:
-    """Yield the request whose answer made a node the leader, its copies to other nodes, and all their answers."""
-    received = [message for message in victory.received if message.row.type not in periodic_types]
-    if not received:
-        return
-    decisive = (received[-1].request or received[-1]).row
-    for message in messages:
-        request = (message.request or message).row
-        is_alike = (request.process, request.type) == (decisive.process, decisive.type)
-        if is_alike and abs(request.time - decisive.time) < NS_PER_MS and message.row.type not in periodic_types:
-            yield message

@@ -15,7 +15,8 @@ from itertools import pairwise, zip_longest
 from textwrap import wrap
 
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.sequence.diagram import ROWS, Arrow, Diagram, Note, Row
+from chaosctl.reports.sequence.diagram import ROWS, Diagram, Row
+from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.support.text import printable
 

@@ -8,6 +8,11 @@ A *thread* is an operation with all that it caused. The logs do not record cause
 
 What remains is *background*: a node did it because a timer fired. So is every message of an election.
 
+    c1 ─ write ─► n1         begins the thread of this write
+    n1 ─ append ─► n2        the same thread, by rule 3
+    n2 ─ ok ─► n1            the same thread, by rule 1
+    n1 ─ heartbeat ─► n2     background, because nothing has just arrived
+
 A wrong guess only puts a row into the wrong thread. Each row that a diagram shows is in the logs.
 """
 
@@ -35,11 +40,11 @@ MAX_REMEMBERED = 32
 WORK_ID_FIELDS = ("gid", "message", "task")
 """The fields in which patterns name a transaction, a queued message or a task."""
 
-MIN_PERIODIC_BEATS = 8
+MIN_PERIODIC_ROUNDS = 8
 """A type that timers send so often, and through most of the time span, is periodic even if no class says so."""
 
 Thread = int | None
-"""The index of an operation's invocation. It is negative if that is unknown. None stands for the background."""
+"""The index of an operation's invocation, or a negative number if we missed that. None stands for the background."""
 
 
 @dataclass
@@ -182,7 +187,7 @@ class _Causes:
         if work_id is None:
             return cause
         if cause is None:
-            cause = -1 - len(self._by_work_id)  # It began before the time span, and gets a thread of its own.
+            cause = -1 - len(self._by_work_id)  # We missed its start. No operation has a negative index.
         return self._by_work_id.setdefault(work_id.partition("/")[0], cause)  # "g/back" is the compensation of "g".
 
 
@@ -195,15 +200,13 @@ def _work_ids(fields: dict[str, Any]) -> Iterator[str]:
 
 def _mark_periodic(messages: list[Sent], election_types: tuple[str, ...]) -> None:
     """Recognise the heartbeats of systems that do not declare them, and messages that are only sometimes one."""
-    beats: defaultdict[str, set[int]] = defaultdict(set)
     background = [message for message in messages if message.thread is None]
+    rounds: defaultdict[str, set[int]] = defaultdict(set)  # By type. Copies sent within REACTION_NS are one round.
     for message in background:
-        beats[message.row.type].add(message.row.time // REACTION_NS)
+        rounds[message.row.type].add(message.row.time // REACTION_NS)
     span = (messages[-1].row.time - messages[0].row.time) // REACTION_NS if messages else 0
-    periodic = {
-        message_type
-        for message_type, times in beats.items()
-        if len(times) >= MIN_PERIODIC_BEATS and 2 * (max(times) - min(times)) > span
-    }.difference(election_types)
+
+    frequent = {name: times for name, times in rounds.items() if len(times) >= MIN_PERIODIC_ROUNDS}
+    lasting = {name for name, times in frequent.items() if max(times) - min(times) > span / 2}
     for message in background:
-        message.is_periodic |= message.row.type in periodic
+        message.is_periodic |= message.row.type in lasting and message.row.type not in election_types

@@ -68,16 +68,16 @@ def request_words(call: Call) -> str:
 
 
 def answer_words(call: Call) -> str:
-    """Return "ok: 36", without what only repeats the request, or "read: timeout". An error often comes late."""
+    """Return "ok: value 36", without what only repeats the request. An error names its operation: "read: timeout"."""
     if call.outcome != "ok":
         return printable(f"{call.invoked.f}: {call.error or 'no answer'}")
     request, result = call.invoked.value, call.result
     if isinstance(request, dict) and isinstance(result, dict):
-        result = {key: value for key, value in result.items() if request.get(key) != value}
+        result = {key: value for key, value in result.items() if request.get(key) != value}  # Only new fields.
     elif isinstance(request, list) and result == request:
-        result = None
+        result = None  # A write of [1, 36] returns [1, 36].
     elif call.invoked.f == "read" and isinstance(request, list) and isinstance(result, list) and len(result) == 2:
-        result = "nothing" if result[1] is None else result[1]
+        result = "nothing" if result[1] is None else result[1]  # A read of key 1 returns [1, 36].
     if isinstance(result, int | str) and call.invoked.f in ("read", "propose"):
         return f"ok: value {_value_text(result)}"  # A bare number would look like a status code.
     return f"ok: {_value_text(result)}" if _value_text(result) else "ok"
@@ -86,7 +86,8 @@ def answer_words(call: Call) -> str:
 def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
     """Return where in its protocol a node was hit, and what it lost: " after sending vote; not on disk: term".
 
-    `events` are those of the time around the start of the fault.
+    `events` are those around the start of the fault. Two of them tell of changes that were not yet on disk:
+    "answered_early", until the next sync or start, and "point_reached", if that point triggered the fault.
     """
     text = ""
     unsynced: list[str] = []

@@ -26,7 +26,7 @@ from chaosctl.reports import summary
 from chaosctl.reports.commands import run_argument
 from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
-from chaosctl.reports.sequence import diagram_of
+from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import ResultLine
 from chaosctl.reports.symbols import Symbols, symbols_for

@@ -27,7 +27,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.sequence import diagram_of
+from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import Symbols, symbols_for

@@ -1,0 +1,153 @@
+"""Turns the faults and events of a scene into notes.
+
+a crash, pause or stall    a note on its nodes where it begins, and one where it ends
+another fault              the same, but across all lifelines
+an event                   a note on its node, if it is evidence, changes the leader, or has a caption (words.py)
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
+from typing import NamedTuple
+
+from chaosctl.analysis.history.downtimes import own_exits
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow, FaultRow
+from chaosctl.node.messages import RUNNER
+from chaosctl.reports.fault_text import describe_fault
+from chaosctl.reports.sequence.scene import Scene
+from chaosctl.reports.sequence.steps import Note, NoteKind, Rank
+from chaosctl.reports.sequence.threads import Emitted, Entry
+from chaosctl.reports.sequence.words import circumstances_of, words_for
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_MS
+
+MAX_LOCAL_COMMIT_NS = NS_PER_MS // 2
+MAX_LOCAL_COMMIT_ENTRIES = 4
+"""A transaction that commits this soon after it was prepared or decided has asked no other node."""
+
+
+class NodeFault(NamedTuple):
+    """How a fault is drawn on the lifelines of its targets."""
+
+    kind: NoteKind
+    start_words: str
+    end_words: str
+
+
+NODE_FAULTS = {
+    "crash": NodeFault("fault", "crash", "restart"),
+    "pause": NodeFault("pause", "pause", "resumes"),
+    "stall": NodeFault("pause", "one task stalls", "the stalled task resumes"),
+}
+
+
+class Notes:
+    """Draws what happens to nodes, and what they report."""
+
+    def __init__(self, recording: Recording, scene: Scene) -> None:
+        self._info = recording.info
+        self._scene = scene
+        self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
+        self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
+        self._event_counts = Counter(event.row.event for event in scene.events)
+
+    def of_fault(self, row: FaultRow) -> Iterator[Note]:
+        """Yield the note for the `row` at which a fault was applied or healed, if it has one."""
+        scene, fault = self._scene, self._faults.get(row.occurrence)
+        if fault is None or row.phase not in ("applied", "healed"):
+            return
+        is_of_scene = fault in scene.faults and row.time <= max(scene.end_ns, scene.evidence.last_ns)
+        if not is_of_scene and not scene.spans(row.time):
+            return
+
+        rank = Rank.ESSENTIAL if is_of_scene else Rank.TURN
+        is_start = row.phase == "applied"
+        targets = tuple(fault.row.targets)
+        is_aimed = "match" in fault.row.details  # It hits only certain messages, and their arrows show that.
+        if (style := NODE_FAULTS.get(row.kind)) and set(targets).issubset(self._info.nodes):
+            if is_start:
+                text = printable(style.start_words + circumstances_of(row, [event.row for event in scene.events]))
+                yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.kind, rank=rank)
+            else:
+                yield Note(time_ns=row.time, lifelines=targets, text=style.end_words, kind="recovery", rank=rank)
+        elif is_start:
+            text = describe_fault(row, self._info.nodes)
+            yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_aimed else rank)
+        elif not is_aimed and row.kind not in ("operator", "command"):
+            text = "The partition heals" if row.kind == "partition" else printable(f'The fault "{row.name}" ends')
+            yield Note(time_ns=row.time, text=text, kind="recovery", rank=rank)
+
+    def of_event(self, event: Emitted) -> Iterator[Note]:
+        """Yield the note of an event, if it is shown. Of the runner's events, only an unexpected exit is."""
+        row = event.row
+        if row.role == RUNNER:
+            if row.event == "exited" and (row.node, row.time) in self._own_exits and self._scene.spans(row.time):
+                text = "exits on its own"
+                yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=Rank.ESSENTIAL)
+        elif (rank := self._event_rank(event)) is not None:
+            yield Note(
+                time_ns=row.time,
+                lifelines=(row.node,),
+                text=words_for(row.event, row.fields, self._info.event_captions.get(row.event)),
+                kind=self._event_kind(row),
+                is_evidence=row.id in self._scene.evidence.events,
+                rank=rank,
+                topic=row.event,
+            )
+
+    def _event_kind(self, row: EventRow) -> NoteKind:
+        if row.event == self._info.stepped_down_event:
+            return "steps-down"
+        return "leads" if row.event == self._info.leader_event else "event"
+
+    def _event_rank(self, event: Emitted) -> Rank | None:
+        """Return the rank of a node's event, or None if it is not shown."""
+        row, scene = event.row, self._scene
+        if row.id in scene.evidence.events:
+            return Rank.ESSENTIAL
+        if self._event_kind(row) != "event":  # The leader changes.
+            return Rank.TURN if scene.spans(row.time) else None
+        follows_itself = row.fields.get("leader") == row.node  # The note would say "n4 follows n4".
+        if follows_itself or not self._info.event_captions.get(row.event):
+            return None
+
+        # An event that happens at most twice per node matters, whichever operation set it off.
+        # So if the scene does not follow that operation, we treat the event as background.
+        per_node = self._event_counts[row.event] / len(self._info.nodes)
+        is_rare = per_node <= 2 and not _is_of_transaction(row)
+        thread = None if is_rare and event.thread not in scene.threads else event.thread
+        if not scene.includes(row.event, row.time, thread):
+            return None
+        return Rank.CLUE if is_rare and per_node <= 1 else Rank.STEP
+
+
+def _is_of_transaction(row: EventRow) -> bool:
+    return "gid" in row.fields  # The global ID of a transaction, as in XA.
+
+
+def commits_at_once(row: EventRow, following: Sequence[Entry]) -> bool:
+    """Return whether an event is the decision or the preparation of a local transaction. Its commit says it all."""
+    commits = [entry.row for entry in following if isinstance(entry, Emitted) and entry.row.event == "committed"]
+    return row.event in ("decided", "prepared") and any(
+        (commit.node, commit.fields.get("gid")) == (row.node, row.fields.get("gid"))
+        and commit.time - row.time < MAX_LOCAL_COMMIT_NS
+        for commit in commits
+    )
+
+
+def opening_note(recording: Recording, start_ns: int) -> Iterator[Note]:
+    """Yield what the nodes had settled before the diagram begins, such as a chosen value.
+
+    We take the last kind of event before `start_ns`. If a node had it twice, it is routine and settled nothing.
+    A system with a leader needs no such note: the headings of the lifelines say who leads.
+    """
+    captions = {} if recording.info.leader_event else recording.info.event_captions
+    earlier = takewhile(lambda row: row.time < start_ns, recording.events if captions else ())
+    rows = [row for row in earlier if captions.get(row.event) and not _is_of_transaction(row)]
+    alike = [row for row in rows if row.event == rows[-1].event]
+    if alike and len(alike) == len({row.node for row in alike}):
+        first = alike[0]
+        text = words_for(first.event, first.fields, captions[first.event])
+        yield Note(time_ns=first.time, lifelines=(first.node,), text=text, rank=Rank.TURN)

@@ -1,0 +1,142 @@
+"""Puts together the sequence diagram of a run.
+
+An application's diagram follows one request (request.py). Any other run is one on nodes: a pattern, a user's node
+program, or servers. Its scene becomes arrows and notes, and the clients and the busiest nodes get a lifeline.
+
+If a partition cuts the nodes in two, its second group is the *far side*. It stands on the right, behind a `Wall`.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import FaultRow, Operation
+from chaosctl.analysis.history.request_flow import CLIENT, first_request
+from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
+from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
+from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once, opening_note
+from chaosctl.reports.sequence.request import diagram_of_request
+from chaosctl.reports.sequence.scene import Scene, choose_scene
+from chaosctl.reports.sequence.steps import Note, Rank, Step
+from chaosctl.reports.sequence.threads import Delivered, Emitted, Sent
+from chaosctl.reports.story import failed_checks
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import printable
+
+MAX_NODES = 7
+
+
+def diagram_of(run: StoredRun) -> Diagram | None:
+    """Return the diagram of the first failed check, or else of the first fault. None if there is nothing to draw."""
+    name, failed = next(iter(failed_checks(run).items()), ("", None))
+    try:
+        flow = first_request(run.recording, failed)
+        diagram = diagram_of_request(flow) if flow else _diagram_of_nodes(run.recording, failed)
+    except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
+        run.recording.notes.append(str(error.diagnostics[0].what))
+        return None
+    if not diagram.lifelines or not diagram.steps:
+        return None
+    if failed is None:
+        return diagram
+
+    times_ns = [step.time_ns for step in diagram.steps] + [finding.time_ns or 0 for finding in failed.evidence]
+    if failed.overdue is not None:
+        times_ns.append(failed.overdue.until_ns or run.recording.info.end_ns)
+    text = printable(f"{name}: {failed.why}")
+    violation = Note(time_ns=max(times_ns), text=text, kind="violation", rank=Rank.ESSENTIAL)
+    return replace(diagram, steps=[*diagram.steps, violation])
+
+
+def _diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagram:
+    scene = choose_scene(recording, failed)
+    partition = next((fault for fault in scene.faults if len(fault.row.groups) == 2), None)
+    far_side = partition.row.groups[1] if partition else ()
+
+    steps = list(_steps_of(recording, scene, far_side))
+    steps = [*opening_note(recording, min((step.time_ns for step in steps), default=0)), *steps]
+    lifelines = _lifelines(recording, steps, far_side)
+    names = [lifeline.name for lifeline in lifelines]
+    near_count = next((position for position, name in enumerate(names) if name in far_side), 0)
+    hidden_nodes = ", some nodes" if len(recording.info.nodes) > MAX_NODES else ""
+    return Diagram(
+        lifelines=lifelines,
+        steps=list(_on_lifelines(steps, names)),
+        caption=f"Heartbeats, polls{hidden_nodes} and other operations are left out.",
+        faults=Phases.of(recording).faults,
+        terms=terms_of(recording),
+        wall=Wall(near_count, partition) if partition and near_count else None,
+    )
+
+
+def _steps_of(recording: Recording, scene: Scene, far_side: Sequence[str]) -> Iterator[Step]:
+    """Yield the arrows and notes in order of time."""
+    arrows = Arrows(recording, scene, far_side)
+    notes = Notes(recording, scene)
+    undrawn = {row.index: (row, call) for call in scene.calls.values() for row in call.rows}
+    for position, entry in enumerate(scene.entries):
+        match entry:
+            case Operation() if entry.index in undrawn:
+                yield arrows.of_operation(*undrawn.pop(entry.index))
+            case Sent():
+                yield from arrows.of_departure(entry)
+            case Delivered():
+                yield from arrows.of_arrival(entry)
+            case FaultRow():
+                yield from notes.of_fault(entry)
+            case Emitted():
+                following = scene.entries[position + 1 : position + 1 + MAX_LOCAL_COMMIT_ENTRIES]
+                if not commits_at_once(entry.row, following):
+                    yield from notes.of_event(entry)
+    for index in sorted(undrawn):  # The scene was too long to read whole.
+        yield arrows.of_operation(*undrawn[index])
+
+
+# Lifelines.
+
+
+def _lifelines(recording: Recording, steps: Sequence[Step], far_side: Sequence[str]) -> list[Lifeline]:
+    """Return the clients and the busiest nodes, each side of a partition together."""
+    info = recording.info
+    weights: Counter[str] = Counter()
+    for step in steps:  # One step outweighs many of the next lower rank.
+        weights.update(dict.fromkeys(step.lifelines, 100 ** (Rank.REPEAT - step.rank)))
+    names = [name for name in dict.fromkeys([*info.nodes, *weights]) if name not in (CLIENT, FAR_CLIENT)]
+    if len(names) > MAX_NODES:
+        busiest = sorted(names, key=lambda name: -weights[name])[:MAX_NODES]
+        names = [name for name in names if name in busiest]
+    names.sort(key=lambda name: name in far_side)
+
+    start_ns = steps[0].time_ns if steps else 0
+    leaders = {term.node for term in terms_of(recording) if term.start_ns < start_ns <= term.end_ns}
+    lifelines = [Lifeline(name, _roles_of(name, leaders, info)) for name in names]
+    near_clients = [Lifeline(CLIENT)] if CLIENT in weights else []
+    far_clients = [Lifeline(FAR_CLIENT)] if FAR_CLIENT in weights else []
+    return [*near_clients, *lifelines, *far_clients]
+
+
+def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:
+    """Return the words below a node's name, such as "leader" or "acceptor". `leaders` lead when the diagram begins."""
+    if node in leaders:
+        return ("leader",)
+    # Roles that every node has do not tell the nodes apart, so we show them only if there are no others.
+    special_roles = [role for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)]
+    roles = tuple(role for role in special_roles or info.placement if node in info.placement[role])
+    if special_roles and roles and leaders.intersection(info.placement[roles[0]]):
+        return ("standby",)  # It shares a special role with the leader, and so can replace it.
+    return roles[:1] if info.leader_event else roles  # Beside "leader", the first role stands for all.
+
+
+def _on_lifelines(steps: Sequence[Step], names: Sequence[str]) -> Iterator[Step]:
+    """Leave out what concerns only nodes without a lifeline."""
+    for step in steps:
+        shown = tuple(name for name in step.lifelines if name in names)
+        if shown == step.lifelines:
+            yield step
+        elif shown and isinstance(step, Note):
+            yield replace(step, lifelines=shown)

@@ -1,0 +1,205 @@
+"""The steps of a sequence diagram, which are arrows and notes, and how several of them become one.
+
+`condense` joins what a teacher would draw as one: a message to several nodes, their equal answers, and retries.
+
+    n1 ─ prepare ─► n2
+    n1 ─ prepare ─► n3      become      n1 ─ prepare ─► n2, n3
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from typing import Literal
+
+from chaosctl.support.units import NS_PER_MS
+
+MAX_JOINED_NS = 20 * NS_PER_MS
+"""Steps that are further apart do not share a row, which has only one time."""
+
+MAX_LOOKBACK = 40
+"""How many earlier rows a step may join."""
+
+
+NoteKind = Literal["event", "leads", "steps-down", "fault", "pause", "recovery", "violation", "gap"]
+
+
+class Rank(IntEnum):
+    """How much a step tells. The highest numbers are dropped first."""
+
+    ESSENTIAL = 0
+    """A fault, the evidence of a failure, or the violation."""
+    TURN = 1
+    """A turning point: a change of leader, or a client's request or answer."""
+    CLUE = 2
+    """A message that a fault aimed at, a commit, or a rare event."""
+    STEP = 3
+    REPEAT = 4
+    """Like earlier steps."""
+
+
+MAX_ALIKE = {Rank.TURN: 4, Rank.CLUE: 6, Rank.STEP: 2}
+"""How many steps with one topic keep their rank."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Arrow:
+    """Messages with the same label: from one lifeline to several, or from several to one."""
+
+    time_ns: int
+    senders: tuple[str, ...]
+    receivers: tuple[str, ...]
+    label: str
+    arrived_ns: int = 0
+    lost: frozenset[str] = frozenset()
+    """The receivers that it did not reach."""
+    remark: str = ""
+    """What happened to it, such as "delayed"."""
+    is_marked: bool = False
+    """Whether a fault hit it, or it is the evidence of a failure."""
+    is_answer: bool = False
+    is_of_request: bool = False
+    """Whether it shows a client's request on its way. Requests may race, so their arrows keep their order."""
+    times: int = 1
+    """How often it was sent. `time_ns` is the first time."""
+    rank: Rank = Rank.STEP
+    topic: str = ""
+    """Arrows with the same topic, such as a message type, repeat each other even if their labels differ."""
+
+    @property
+    def lifelines(self) -> tuple[str, ...]:
+        return self.senders + self.receivers
+
+    @property
+    def is_lost_to_all(self) -> bool:
+        return len(self.lost) == len(self.receivers)
+
+    @property
+    def text(self) -> str:
+        """The label with the remarks."""
+        remarks = [text for text in (self.remark, f"{self.times} times" if self.times > 1 else "") if text]
+        return f"{self.label} ({', '.join(remarks)})" if remarks else self.label
+
+
+@dataclass(frozen=True, kw_only=True)
+class Note:
+    """Something that happened on these lifelines. Without any, it concerns the whole system."""
+
+    time_ns: int
+    lifelines: tuple[str, ...] = ()
+    text: str
+    kind: NoteKind = "event"
+    is_evidence: bool = False
+    rank: Rank = Rank.STEP
+    topic: str = ""
+
+
+Step = Arrow | Note
+
+
+def condense(steps: Iterable[Step]) -> list[Step]:
+    """Put the steps in order, join equal ones, and lower the rank of those that tell nothing new."""
+    rows: list[Step] = []
+    for step in sorted(steps, key=_causal_order):
+        _add_step(rows, step)
+    return _rank_repeats(_count_retries(rows))
+
+
+def changes_situation(step: Step) -> bool:
+    """Return whether a step changes the situation, as a fault or a new leader does."""
+    return isinstance(step, Note) and step.kind != "event"
+
+
+def _causal_order(step: Step) -> tuple[int, bool]:
+    # The logs put faults last in their instant. But nodes react to a restart or to an operator only afterwards.
+    is_cause = isinstance(step, Note) and (step.kind == "recovery" or (step.kind == "fault" and not step.lifelines))
+    return step.time_ns, not is_cause
+
+
+def _add_step(rows: list[Step], step: Step) -> None:
+    """Move a step up into the nearest row that it can join. If something is in the way, it gets a new row."""
+    for position in reversed(range(len(rows))[-MAX_LOOKBACK:]):
+        row = rows[position]
+        if step.time_ns - row.time_ns > MAX_JOINED_NS:
+            break
+        if joined := _joined(row, step):
+            rows[position] = joined
+            return
+        if _may_have_caused(row, step):
+            break
+    rows.append(step)
+
+
+def _may_have_caused(row: Step, step: Step) -> bool:
+    """Return whether a row concerns a node that takes a later step, so that the two must keep their order."""
+    actors = step.senders if isinstance(step, Arrow) else step.lifelines
+    # An arrow concerns its receivers only once it has arrived.
+    concerned = row.senders if isinstance(row, Arrow) and row.arrived_ns > step.time_ns else row.lifelines
+    return changes_situation(row) or not actors or not set(actors).isdisjoint(concerned)
+
+
+def _joined(row: Step, step: Step) -> Step | None:
+    """Return one step that stands for both, or None if they need two rows."""
+    if isinstance(row, Note) and isinstance(step, Note):
+        return _joined_notes(row, step)
+    if isinstance(row, Arrow) and isinstance(step, Arrow):
+        return _joined_arrows(row, step)
+    return None
+
+
+def _joined_notes(row: Note, step: Note) -> Note | None:
+    if row.text != step.text or not row.lifelines:
+        return None
+    if row.is_evidence != step.is_evidence and row.lifelines != step.lifelines:
+        return None  # The row would mark a node that is no part of the evidence.
+    lifelines = tuple(dict.fromkeys(row.lifelines + step.lifelines))
+    if len(lifelines) == len(row.lifelines) and step.time_ns > row.time_ns:
+        return None  # The same node did it again.
+    return replace(
+        row, lifelines=lifelines, is_evidence=row.is_evidence or step.is_evidence, rank=min(row.rank, step.rank)
+    )
+
+
+def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
+    if (row.label, row.remark) != (step.label, step.remark):
+        return None
+    if row.is_of_request and row.senders != step.senders:
+        return None
+    row = replace(row, rank=min(row.rank, step.rank))
+    if row.senders == step.senders and step.receivers[0] not in row.receivers:
+        return replace(row, receivers=row.receivers + step.receivers, lost=row.lost | step.lost)
+    if row.receivers == step.receivers and row.lost == step.lost and step.senders[0] not in row.senders:
+        return replace(row, senders=row.senders + step.senders)
+    return None
+
+
+def _count_retries(rows: Iterable[Step]) -> list[Step]:
+    """Count equal arrows in the first of them. The rows are joined, so a message to several nodes counts as one."""
+    counted: list[Step] = []
+    first_positions: dict[object, int] = {}
+    for row in rows:
+        if changes_situation(row):
+            first_positions.clear()
+        if isinstance(row, Arrow) and not row.is_of_request:
+            key = frozenset(row.senders), frozenset(row.receivers), row.lost, row.text
+            position = first_positions.setdefault(key, len(counted))
+            # A message that arrives may change something, so only an unbroken series of those counts as one row.
+            if position < len(counted) and (row.lost or position == len(counted) - 1):
+                first = counted[position]
+                assert isinstance(first, Arrow), "only the positions of arrows are noted"
+                counted[position] = replace(first, times=first.times + 1)
+                continue
+        counted.append(row)
+    return counted
+
+
+def _rank_repeats(steps: Sequence[Step]) -> list[Step]:
+    """Lower the rank of steps that are like many earlier ones. A lost message is not like one that arrives."""
+    counts: Counter[tuple[str, bool]] = Counter()
+    ranked = []
+    for step in steps:
+        key = step.topic, isinstance(step, Arrow) and step.is_lost_to_all
+        counts[key] += 1
+        is_repeat = step.topic and counts[key] > MAX_ALIKE.get(step.rank, len(steps))
+        ranked.append(replace(step, rank=Rank.REPEAT) if is_repeat else step)
+    return ranked
