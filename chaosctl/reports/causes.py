@@ -39,6 +39,9 @@ MAX_MESSAGES_PER_LINK = 10
 FINAL_READ_CHECKS = ("set-full", "counter-sums", "eventual-reads")
 """Checks of the final reads, which can fail because the nodes had too little time to converge."""
 
+CHECKS_OF_READS = ("linearizable", "cache-reads", "counter-current")
+"""The checks that a stale read can fail, even if no write is lost."""
+
 
 def likely_causes(run: StoredRun) -> Iterator[str]:
     """Yield a sentence for each likely cause. Built-in patterns and unfinished runs get none."""
@@ -46,42 +49,19 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
     if run.recording.info.pattern or verdict is None:
         return
     yield from _unsupported_operations(run)
-
-    effects = verdict.checks.get("effects")
-    if verdict.verdict == "pass":
-        if effects:
-            yield effects.why  # It says how long chaosctl waited for late duplicates.
-        return
-
-    failed_checks = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
-    # A service whose traffic is opaque is judged by what its clients saw, against guarantees that chaosctl assumes.
-    if not run.recording.info.sees_messages and not effects and not verdict.as_expected:
-        yield from _weaker_promise(run.recording, failed_checks)
-        yield from _undeclared_lease(run, failed_checks)
-    if failed_checks:
-        yield from _crashed_servers_that_forget(run)
-    yield from _broadcast_storm_hint(run)
-
-    # The check `counter-current` demands that every read is up to date. If it ran, waiting longer is no remedy.
-    reads_may_lag = "counter-current" not in verdict.checks
-    if reads_may_lag and any(name in failed_checks for name in FINAL_READ_CHECKS):
-        yield from _why_final_reads_were_stale(run)
-    yield from _stderr_of_suspects(run, verdict)
+    if verdict.verdict != "pass":
+        yield from _failures_by_design(run, verdict)
+        yield from _broadcast_storm_hint(run)
+        yield from _why_final_reads_were_stale(run, verdict)
+        yield from _stderr_of_suspects(run, verdict)
+    elif "effects" in verdict.checks:
+        yield verdict.checks["effects"].why  # It says how long chaosctl waited for late duplicates.
 
 
 def _unsupported_operations(run: StoredRun) -> Iterator[str]:
     operations = {call.invoked.f for call in calls_of(run.recording) if call.error == "not-supported"}
     if operations:
         yield f"Not tested, because the program does not support it: {', '.join(sorted(operations))}."
-
-
-def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
-    crashed = {node for row in run.recording.faults if row.kind == "crash" for node in row.targets}
-    for name, service in run.experiment.system.services.items():
-        if name in crashed and (why := why_it_forgets(name, service.kind, service.options)):
-            # A promise removes the default crashes, but not the one that a regression test aims.
-            advice = "" if trials_of(run.recording) else ' To accept that, write promise = "no-durability" in [expect].'
-            yield why + advice
 
 
 def _broadcast_storm_hint(run: StoredRun) -> Iterator[str]:
@@ -119,45 +99,13 @@ def _last_error(run: StoredRun, node: str) -> str | None:
     return quoted.strip()[:MAX_LINE_CHARS]
 
 
-def _weaker_promise(recording: Recording, failed_checks: dict[str, CheckResult]) -> Iterator[str]:
-    """Suggest the `promise` in `[expect]` that would allow what the first failed check rejected.
+def _why_final_reads_were_stale(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    """Explain why the final reads may have returned old values, if a check of them failed."""
+    has_failed = any(check.result == "fail" for name, check in verdict.checks.items() if name in FINAL_READ_CHECKS)
+    # The check `counter-current` demands that every read is up to date. If it ran, waiting longer is no remedy.
+    if not has_failed or "counter-current" in verdict.checks:
+        return
 
-    A service that fails may simply guarantee less than chaosctl assumes. With a promise such as "eventual", the user
-    declares that weaker guarantee, and chaosctl checks it instead.
-    """
-    info = recording.info
-    fitting = (_fitting_promise(recording, name, check) for name, check in failed_checks.items())
-    name = next(filter(None, fitting), None)
-    if name in promises_for(info.workload) and name not in info.promises:
-        value = [*info.promises, name] if info.promises else name
-        yield f"If {PROMISES[name].allows}, write promise = {json.dumps(value)} in [expect]."
-
-
-def _fitting_promise(recording: Recording, name: str, check: CheckResult) -> str:
-    """Return the narrowest promise under which a failed check might pass, or "" if there is none."""
-    if name == "single-delivery":
-        return "at-least-once"
-    blamed = {occurrence for evidence in check.evidence for occurrence in evidence.faults}
-    crashes = [row for row in recording.faults if row.occurrence in blamed and row.kind == "crash"]
-    visibility = visibility_of(recording)
-    is_about_reads = name in ("linearizable", "cache-reads", "counter-current")
-    if crashes and (visibility.lost or not is_about_reads):
-        return "no-fsync" if crashes[0].details.get("disk") == POWER_CUT else "no-durability"
-
-    stale_reads = [read for read in visibility.reads if read.missed and is_about_reads]
-    if name == "linearizable" and visibility.lost and not any(read.values for read in stale_reads):
-        return "cache"
-    return "eventual" if stale_reads else ""
-
-
-def _undeclared_lease(run: StoredRun, failed_checks: dict[str, CheckResult]) -> Iterator[str]:
-    """Point out that a lock which expires seems to have two holders, unless the check knows its lease."""
-    if "mutual-exclusion" in failed_checks and not run.recording.info.workload_options.get("lease"):
-        yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
-
-
-def _why_final_reads_were_stale(run: StoredRun) -> Iterator[str]:
-    """Explain why the final reads may have returned old values."""
     calls = calls_of(run.recording)
     workload_end_ns = max((call.last.time for call in calls if not call.invoked.final), default=0)
     final_reads_ns = min((call.invoked.time for call in calls if call.invoked.final), default=None)
@@ -175,3 +123,58 @@ def _reads_seq_kv(run: StoredRun, since_ns: int) -> bool:
     """Return whether a node read from Maelstrom's sequentially consistent store."""
     reads = (row for row in run.recording.messages() if row.dest == "seq-kv" and row.type == "read")
     return any(read.time >= since_ns for read in reads)
+
+
+# Failures by design. A service may guarantee less than chaosctl assumes. With a *promise* such as "eventual", the user
+# declares the weaker guarantee, and chaosctl checks that instead.
+
+
+def _failures_by_design(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    """Yield what the user could declare in the experiment file to accept the failure."""
+    info = run.recording.info
+    failed = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
+    is_black_box = not info.sees_messages and "effects" not in verdict.checks  # Only its answers to clients are known.
+    if is_black_box and not verdict.as_expected:
+        yield from _weaker_promise(run.recording, failed)
+        # A lock that expires seems to have two holders, unless the check knows its lease.
+        if "mutual-exclusion" in failed and not info.workload_options.get("lease"):
+            yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
+    if failed:
+        yield from _crashed_servers_that_forget(run)
+
+
+def _weaker_promise(recording: Recording, failed: dict[str, CheckResult]) -> Iterator[str]:
+    """Suggest the first promise that would excuse a failed check, if it fits the workload and is not yet declared."""
+    info = recording.info
+    fitting = (_fitting_promise(recording, name, check) for name, check in failed.items())
+    promise = next(filter(None, fitting), None)
+    if promise in promises_for(info.workload) and promise not in info.promises:
+        value = [*info.promises, promise] if info.promises else promise
+        yield f"If {PROMISES[promise].allows}, write promise = {json.dumps(value)} in [expect]."
+
+
+def _fitting_promise(recording: Recording, check_name: str, check: CheckResult) -> str | None:
+    """Return the narrowest promise under which a failed check might pass."""
+    if check_name == "single-delivery":  # A message came twice.
+        return "at-least-once"
+
+    visibility = visibility_of(recording)
+    is_about_reads = check_name in CHECKS_OF_READS
+    blamed = {occurrence for evidence in check.evidence for occurrence in evidence.faults}
+    crashes = [row for row in recording.faults if row.occurrence in blamed and row.kind == "crash"]
+    if crashes and (visibility.lost or not is_about_reads):  # A crash lost data, and did not just make reads stale.
+        return "no-fsync" if crashes[0].details.get("disk") == POWER_CUT else "no-durability"
+
+    stale_reads = [read for read in visibility.reads if read.missed]
+    if check_name == "linearizable" and visibility.lost and not any(read.values for read in stale_reads):
+        return "cache"  # Keys vanished, but no read returned an old value. That looks like eviction.
+    return "eventual" if is_about_reads and stale_reads else None
+
+
+def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
+    crashed = {node for row in run.recording.faults if row.kind == "crash" for node in row.targets}
+    for name, service in run.experiment.system.services.items():
+        if name in crashed and (why := why_it_forgets(name, service.kind, service.options)):
+            # A promise removes the default crashes, but not the one that a regression test aims.
+            advice = "" if trials_of(run.recording) else ' To accept that, write promise = "no-durability" in [expect].'
+            yield why + advice
