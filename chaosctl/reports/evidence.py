@@ -7,8 +7,8 @@ A check's evidence is a list of findings, each a sentence with a time. All repor
     fault      partition "split" isolated n1 from 4.000 s to 6.000 s
     next       chaosctl report --transcript --from 0ms --to 4501ms raft
 
-The faults are those that the sequence diagram shows. The command prints the log around the *decisive* moment: that of
-the last finding before the final reads. Those only reveal damage that was done earlier.
+The faults are those that the sequence diagram shows. The command prints the log around the last finding. It passes
+over the final reads if it can, because those only reveal damage that was done earlier.
 """
 
 from collections.abc import Iterator
@@ -35,6 +35,9 @@ from chaosctl.support.units import NS_PER_MS
 
 MAX_FINDINGS = 7
 """Findings shown per check. verdict.json has all of them."""
+
+LAST_FINDINGS = 2
+"""How many of those are taken from the end, which shows the outcome."""
 
 
 class Explanation(msgspec.Struct, frozen=True):
@@ -88,15 +91,17 @@ def _faults_text(recording: Recording, check: CheckResult, flow: RequestFlow | N
     """List the faults to blame, or return "" if nothing ties the evidence to a fault or a time."""
     if not recording.faults or not any(finding.time_ns or finding.faults for finding in check.evidence):
         return ""
+    # A check that follows a request may name no fault. Then those on the request's way are to blame.
     faults = flow.faults if flow and not check.evidence[0].faults else scene_of_failure(recording, check).faults
     return list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))
 
 
 def _finding_texts(findings: list[Evidence]) -> Iterator[str]:
-    """Yield MAX_FINDINGS findings. If all have times, sort them, and drop from the middle so that the end stays."""
+    """Yield at most MAX_FINDINGS findings, in order of time if all have one."""
     if all(finding.time_ns is not None for finding in findings):
         findings = sorted(findings, key=lambda finding: finding.time_ns or 0)
-        del findings[MAX_FINDINGS - 2 : -2]
+        if len(findings) > MAX_FINDINGS:
+            findings = findings[: MAX_FINDINGS - LAST_FINDINGS] + findings[-LAST_FINDINGS:]
     for finding in findings[:MAX_FINDINGS]:
         time = "" if finding.time_ns is None else time_text(finding.time_ns)
         yield join_nonempty("  ", time, printable(finding.untimed_text or finding.text))
@@ -116,23 +121,19 @@ def _expectation_text(name: str, check: CheckResult) -> str:
 
 
 def _next_command(run: StoredRun, check: CheckResult) -> str:
-    """Return the command that shows the transcript, the log of the run, of the decisive finding.
-
-    For a stale read, the transcript starts at the write that it missed. If no finding has a time, there is no span to
-    show, so the command opens the HTML report.
-    """
-    times_ns = [finding.time_ns for finding in check.evidence if finding.time_ns is not None]
-    before_final_reads = [time_ns for time_ns in times_ns if time_ns < run.recording.info.end_ns]
-    end_ns = max(before_final_reads or times_ns, default=0)
-    if not end_ns:
+    """Return the command for the transcript of the last finding. Without a time, it writes the HTML report."""
+    timed = [finding for finding in check.evidence if finding.time_ns is not None]
+    before_final_reads = [finding for finding in timed if (finding.time_ns or 0) < run.recording.info.end_ns]
+    last = max(before_final_reads or timed, key=lambda finding: finding.time_ns or 0, default=None)
+    if last is None or not last.time_ns:
         return f"chaosctl report --html {run_argument(run)}"
-    earlier_findings = [finding for finding in check.evidence if (finding.time_ns or 0) <= end_ns]
-    decisive_operations = max(earlier_findings, key=lambda finding: finding.time_ns or 0).operations
+
+    # The transcript starts with the operations of that finding. For a stale read, it starts with the missed write.
     missed = check.contradiction.missed if check.contradiction else None
-    cited = set(decisive_operations if missed is None else [missed])
+    cited = set(last.operations if missed is None else [missed])
     calls = [call for call in calls_of(run.recording) if any(row.index in cited for row in call.rows)]
-    begin_ns = min((call.invoked.time for call in calls), default=end_ns)
-    return _transcript_command(run, begin_ns, end_ns)
+    begin_ns = min((call.invoked.time for call in calls), default=last.time_ns)
+    return _transcript_command(run, begin_ns, last.time_ns)
 
 
 def _transcript_command(run: StoredRun, begin_ns: int, end_ns: int) -> str:
