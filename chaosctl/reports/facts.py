@@ -84,23 +84,21 @@ def _faults(recording: Recording) -> Iterator[Fact]:
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
     first_hits_ns = _first_hits_ns(recording, {number for number, row in starts.items() if message_limit(row)})
 
-    active = Counter[tuple[str, str]]()  # By kind of fault and node.
+    active = Counter[tuple[str, str]]()  # How many faults of a kind hold a node, by kind and node.
     for row in recording.faults:
-        start = starts.get(row.occurrence)
-        if start is None or row.phase not in ("applied", "healed"):
-            continue
-        for node in start.targets:
-            active[row.kind, node] += 1 if row is start else -1
-
-        if row.occurrence in ineffective:
-            if row is start:
+        if row.phase == "applied":
+            active.update((row.kind, node) for node in row.targets)
+            if row.occurrence in ineffective:
                 yield Fact(row.time, f'fault "{row.name}" starts, but affects nothing')
-        elif row is start:
-            time_ns = max(row.time, first_hits_ns.get(row.occurrence, row.time))
-            term = leader_at(terms_of(recording), time_ns)
-            yield Fact(time_ns, fault_clause(row, recording.info.nodes, term.node if term else None))
-        elif row.kind == "crash" or (row.time > start.time and not message_limit(start)):
-            yield Fact(row.time, _describe_end(start, active))
+            else:
+                time_ns = max(row.time, first_hits_ns.get(row.occurrence, row.time))
+                term = leader_at(terms_of(recording), time_ns)
+                yield Fact(time_ns, fault_clause(row, recording.info.nodes, term.node if term else None))
+        elif row.phase == "healed" and (start := starts.get(row.occurrence)):
+            active.subtract((row.kind, node) for node in start.targets)
+            has_lasted = row.time > start.time and not message_limit(start)
+            if row.occurrence not in ineffective and (has_lasted or row.kind == "crash"):
+                yield Fact(row.time, _describe_end(start, active))
 
 
 def _first_hits_ns(recording: Recording, occurrences: set[int]) -> dict[int, int]:
@@ -181,15 +179,15 @@ def _worst_outages(recording: Recording) -> list[Outage]:
     fault_starts_ns = sorted(fault.start_ns for fault in phases.faults)
     operation_names = sorted({call.invoked.f for call in demand.calls})
 
-    worst: dict[tuple[int, Side | None], Outage] = {}
-    for f in ("", *operation_names):  # "" stands for all operations together.
-        for outage in outages_of(demand, f):
-            is_told_by_side = not outage.side and any(phases.side_at(n, outage.start_ns) for n in recording.info.nodes)
-            if outage.seconds < MIN_OUTAGE_S or is_told_by_side:
-                continue
-            faults_before = bisect_right(fault_starts_ns, outage.start_ns)
-            worst_so_far = worst.get((faults_before, outage.side), outage)
-            worst[faults_before, outage.side] = max(worst_so_far, outage, key=_severity)
+    outages = [outage for f in ("", *operation_names) for outage in outages_of(demand, f)]  # "" stands for all.
+
+    worst: dict[tuple[int, Side | None], Outage] = {}  # By the number of faults before it, and by side.
+    for outage in outages:
+        # During a partition, the outages of the sides say more than that of the whole system.
+        is_in_partition = any(phases.side_at(node, outage.start_ns) for node in recording.info.nodes)
+        if outage.seconds >= MIN_OUTAGE_S and (outage.side or not is_in_partition):
+            key = bisect_right(fault_starts_ns, outage.start_ns), outage.side
+            worst[key] = max(worst.get(key, outage), outage, key=_severity)
     return list(worst.values())
 
 
