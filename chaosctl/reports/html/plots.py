@@ -7,7 +7,6 @@ Availability is the share of operations that were answered within their timeout.
 equal parts of the run.
 
 This module computes the coordinates, and templates/plots.html.j2 draws them. They are SVG units: y grows downwards.
-
 All plots over time have the same width and margins, so their axes line up. They also share these parts:
 
     ░░░ crash ░░░              a `Band` shades the time of a fault
@@ -46,40 +45,6 @@ MAX_TICK_STEPS = 12
 
 MAX_BANDS = 1000
 """Bounds the size of a page."""
-
-
-RESULTS = ("ok", "refused", "starting", "after-fault", "late", "info", "fail", "not-sent", "lost")
-"""The CSS class of each result, in drawing order: failures lie on top of successes.
-
-A lost write has the point of its result too, and "lost" is a ring around that.
-"""
-
-RESULT_LABELS = SLICE_LABELS | {
-    "starting": "failed while the cluster started",
-    "not-sent": "not sent",
-    "lost": "lost later",
-}
-
-TOP_Y = 26
-BOTTOM_Y = 216
-NOT_SENT_Y = 8
-"""An operation that was not sent has no latency, so it gets a row above the axis."""
-
-MAX_NODES = 40
-MAX_POINTS_PER_RESULT = 3000
-
-# With more points than that, those in one cell of a grid are drawn as one. The cells grow until few enough remain.
-FIRST_CELL_SIZE = 1.5
-CELL_GROWTH = 1.4
-
-
-# How many windows a row of availability has.
-MIN_WINDOWS = 10
-MAX_WINDOWS = 300
-OPERATIONS_PER_WINDOW = 3
-
-
-# What all plots share.
 
 
 @dataclass(frozen=True)
@@ -126,6 +91,29 @@ def _band(fault: FaultPeriod, scale: Scale) -> Band:
 
 
 # The operations as points.
+
+RESULTS = ("ok", "refused", "starting", "after-fault", "late", "info", "fail", "not-sent", "lost")
+"""The CSS class of each result, in drawing order: failures lie on top of successes.
+
+A lost write has the point of its result too, and "lost" is a ring around that.
+"""
+
+RESULT_LABELS = SLICE_LABELS | {
+    "starting": "failed while the cluster started",
+    "not-sent": "not sent",
+    "lost": "lost later",
+}
+
+TOP_Y = 26
+BOTTOM_Y = 216
+NOT_SENT_Y = 8
+"""An operation that was not sent has no latency, so it gets a row above the axis."""
+
+MAX_POINTS_PER_RESULT = 3000
+
+# With more points than that, those in one cell of a grid are drawn as one. The cells grow until few enough remain.
+FIRST_CELL_SIZE = 1.5
+CELL_GROWTH = 1.4
 
 
 @dataclass(frozen=True)
@@ -266,6 +254,13 @@ def _thin_out(points: list[_Point]) -> list[_Point]:
 
 
 # Availability over time.
+
+MAX_NODES = 40
+
+# How many windows a row of availability has.
+MIN_WINDOWS = 10
+MAX_WINDOWS = 300
+OPERATIONS_PER_WINDOW = 3
 
 
 @dataclass(frozen=True)

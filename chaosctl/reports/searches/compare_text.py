@@ -44,9 +44,6 @@ from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import align_table, printable
 
-METRICS_SHOWN_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
-"""Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
-
 VERDICT_AND_LABEL = {
     ExitCode.PASSED: ("pass", "AS EXPECTED"),
     ExitCode.UNKNOWN: ("unknown", "UNKNOWN"),
@@ -59,12 +56,6 @@ VERDICT_AND_LABEL = {
 MAX_NAMED_EXPERIMENTS = 3
 """Experiments that the first line names; the columns name them all."""
 
-MIN_CHANGE_AS_FACTOR = 10
-"""A rise by this multiple of the first column's value, which is 1000 %, or by more is shown as a factor."""
-
-SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
-"""`--metric` shows the slices by side of a partition and by outcome. Only `--json` has those by operation."""
-
 DETAILS_LEGEND = (
     "Changes are relative to the first column; [ ] is their 95 % confidence interval. Better and worse: significant at"
     " the 5 % level. For each phase and side of a metric, use --metric NAME."
@@ -72,7 +63,7 @@ DETAILS_LEGEND = (
 DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
 
 
-class _Cell(NamedTuple):
+class Cell(NamedTuple):
     """One variant's value in one row, as text."""
 
     value: str = ""
@@ -83,14 +74,14 @@ class _Cell(NamedTuple):
     """The legend explains these two, whose marks are part of `value`."""
 
 
-NOT_MEASURED = _Cell("-")
+NOT_MEASURED = Cell("-")
 
 
 class Row(NamedTuple):
     """A table row. One without cells is the heading of a section."""
 
     label: str
-    cells: Sequence[_Cell] = ()
+    cells: Sequence[Cell] = ()
     section: str | None = None
     """The label of the heading that this row is below."""
 
@@ -181,6 +172,12 @@ def legend(document: CompareDocument, table: Sequence[Row], last_sentence: str) 
 
 # Which metrics get a row.
 
+METRICS_SHOWN_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
+"""Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
+
+SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
+"""`--metric` shows the slices by side of a partition and by outcome. Only `--json` has those by operation."""
+
 
 def select_metrics(document: CompareDocument, metrics: Collection[str]) -> Iterator[ComparedMetric]:
     """Select the measurements to show: all slices of `metrics`, or else the main slices of the usual metrics.
@@ -253,14 +250,14 @@ def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) 
     return ", ".join([metric, *slices])
 
 
-def _verdict_cell(column: ColumnSummary) -> _Cell:
+def _verdict_cell(column: ColumnSummary) -> Cell:
     """Show a column's verdict, or a count per verdict if the seeds disagree."""
     counts = _verdict_counts(column)
     if not counts:
         return NOT_MEASURED
     if len(counts) == 1:
-        return _Cell(next(iter(counts)))
-    return _Cell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
+        return Cell(next(iter(counts)))
+    return Cell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
 
 
 def _verdict_counts(column: ColumnSummary) -> dict[str, int]:
@@ -276,19 +273,22 @@ def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
         yield Row(title)
     for check in violated:
         counts = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
-        yield Row(printable(check), tuple(map(_Cell, counts)), title)
+        yield Row(printable(check), tuple(map(Cell, counts)), title)
 
 
-def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> _Cell:
+def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> Cell:
     """Show the expected verdict, and a sign if the column did not meet it."""
     verdict, _label = VERDICT_AND_LABEL[ExitCode(column["exit_code"])]
-    return _Cell(column["expected"], "" if verdict == "pass" else symbols.verdicts[verdict])
+    return Cell(column["expected"], "" if verdict == "pass" else symbols.verdicts[verdict])
 
 
 # The cell of a metric.
 
+MIN_CHANGE_AS_FACTOR = 10
+"""A rise by this multiple of the first column's value, which is 1000 %, or by more is shown as a factor."""
 
-def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> _Cell:
+
+def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> Cell:
     """Format one column's value of a metric, and with `details` its difference. `seeds` is how many seeds ran."""
     if value is None:
         return NOT_MEASURED
@@ -298,7 +298,7 @@ def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: b
     change = ""
     if details and "difference" in value:
         change = join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
-    return _Cell(prefix + format_compared(value["median"], unit) + suffix, change, is_lower_bound, lacks_seeds)
+    return Cell(prefix + format_compared(value["median"], unit) + suffix, change, is_lower_bound, lacks_seeds)
 
 
 def _format_interval(value: ColumnValue, unit: str) -> str:
@@ -373,14 +373,14 @@ def _header_rows(labels: Sequence[Sequence[LabelPart]]) -> Iterator[Row]:
     """Yield a row for each setting that varies, such as `nodes`. All columns vary the same settings."""
     for number, part in enumerate(labels[0]):
         values = [label[number]["value"] if number < len(label) else "" for label in labels]
-        yield Row(printable(part["key"]), [_Cell(printable(value)) for value in values])
+        yield Row(printable(part["key"]), [Cell(printable(value)) for value in values])
 
 
 def _block_lines(rows: Sequence[Row], block: Sequence[int]) -> list[str]:
     """Return the lines of these columns. Values line up on their right, and changes on their left."""
     table = [[f"  {row.label}" if row.section else row.label] for row in rows]
     for column in block:
-        cells = [row.cells[column] if row.cells else _Cell() for row in rows]
+        cells = [row.cells[column] if row.cells else Cell() for row in rows]
         change_width = max(len(cell.change) for cell in cells)
         for texts, cell in zip(table, cells, strict=True):
             texts.append(f"{cell.value} {cell.change:<{change_width}}" if change_width else cell.value)
