@@ -59,22 +59,30 @@ def report(
         raise BadInput("choose one of --json, --markdown, --transcript, --save-baseline, or files (--html, --junit).")
 
     if save_baseline:
-        if not runs:
-            raise BadInput("--save-baseline: name at least one experiment.")
-        from chaosctl.cli.baselines import save_baselines  # noqa: PLC0415 - the other reports simulate nothing.
-
-        save_baselines(runs)
-        return
-    if as_files and not runs:
+        _save_baselines(runs or [])
+    elif as_files and runs:
+        _write_reports(find_runs(runs, results), as_html=as_html, as_junit=as_junit)
+    elif as_files:
         _write_last_command(results, as_html=as_html, as_junit=as_junit)
-        return
-
-    folders = find_runs(runs or [], results)
-    if as_files:
-        _write_reports(folders, as_html=as_html, as_junit=as_junit)
     elif as_transcript:
-        _print_transcripts(folders, start, end)
-    elif len(folders) == 2 and not as_json and not as_markdown:
+        _print_transcripts(find_runs(runs or [], results), start, end)
+    else:
+        _print_runs(find_runs(runs or [], results), as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+
+
+def _save_baselines(experiments: list[str]) -> None:
+    if not experiments:
+        raise BadInput("--save-baseline: name at least one experiment.")
+    from chaosctl.cli.baselines import save_baselines  # noqa: PLC0415 - the other reports simulate nothing.
+
+    save_baselines(experiments)
+
+
+# Reports on stdout.
+
+
+def _print_runs(folders: list[Path], *, as_json: bool, as_markdown: bool, show_all: bool) -> None:
+    if len(folders) == 2 and not as_json and not as_markdown:
         from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
 
         full.side_by_side([read_run(folder) for folder in folders], full.standard_console())

@@ -1,7 +1,7 @@
 """`chaosctl sweep`: run an experiment with many seeds, and summarize its failures and metrics.
 
-This module handles the options and the output, and `search/sweep.py` runs the seeds. With --baseline, the comparisons
-with saved results come before the first sweep. With --check-determinism, there is no sweep: each seed runs twice
+This module handles the options and the output, and `search/sweep.py` runs the seeds. With --baseline, it first
+compares each experiment with its saved results. With --check-determinism, there is no sweep: each seed runs twice
 instead, and the two runs must be the same.
 """
 
@@ -14,13 +14,7 @@ from chaosctl.analysis.history.files.folder import safe_join, safe_name
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
-from chaosctl.cli.output import (
-    file_for_github,
-    in_github,
-    print_document,
-    report_to_github,
-    write_page,
-)
+from chaosctl.cli.output import file_for_github, in_github, print_document, report_to_github, write_page
 from chaosctl.cli.progress import searching
 from chaosctl.cli.report import print_comparison
 from chaosctl.experiment.library import find_experiment
@@ -81,9 +75,10 @@ def sweep(
     worker_count = workers or core_count()
 
     comparisons = [saved.compare(results) for saved in baselines]
-    # A sweep can take long, so a reader sees regressions at once. All other comparisons are printed after the sweeps.
-    _report_regressions(comparisons, as_json=as_json)
-    codes = [ExitCode.REGRESSED for comparison in comparisons if comparison.worse]
+    regressions = [comparison for comparison in comparisons if comparison.worse]
+    for regression in regressions:  # A sweep can take long, so a reader sees these at once.
+        _report_regression(regression, as_json=as_json)
+    codes = [ExitCode.REGRESSED] if regressions else []
 
     for plan in plans:
         is_simulated = plan.subject.default_runtime == "simulation"
@@ -102,22 +97,19 @@ def sweep(
             raise typer.Exit(ExitCode.worst(codes))
 
     for comparison in comparisons:
-        if as_json or not comparison.worse:
+        if as_json or not comparison.worse:  # The text of a regression is already printed.
             print_comparison(comparison, as_json=as_json)
     raise typer.Exit(ExitCode.worst(codes))
 
 
-def _report_regressions(comparisons: list[BaselineComparison], *, as_json: bool) -> None:
-    """Show the comparisons that are worse than their baseline: as text, and in a GitHub workflow as annotations."""
-    for comparison in comparisons:
-        if not comparison.worse:
-            continue
-        if not as_json:
-            print_comparison(comparison)
-            typer.echo()
-        if in_github():
-            annotation = github.baseline_annotation(comparison, file_for_github(find_experiment(comparison.file)))
-            report_to_github([annotation], markdown.render_baseline(comparison))
+def _report_regression(comparison: BaselineComparison, *, as_json: bool) -> None:
+    """Show a result that is worse than its baseline: as text, and in a GitHub workflow as an annotation."""
+    if not as_json:
+        print_comparison(comparison)
+        typer.echo()
+    if in_github():
+        annotation = github.baseline_annotation(comparison, file_for_github(find_experiment(comparison.file)))
+        report_to_github([annotation], markdown.render_baseline(comparison))
 
 
 def _sweep_experiment(
