@@ -17,6 +17,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.runner.planning import load_plan
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
+from chaosctl.search.baseline_changes import compare_with
 from chaosctl.search.pool.local import core_count
 from chaosctl.support.errors import resolve_all
 
@@ -31,7 +32,7 @@ class SavedBaseline:
 
     def compare(self, results: Path) -> BaselineComparison:
         """Repeat the baseline's simulations and return the differences. Suggested commands will use `results`."""
-        comparison = baseline.compare_with(self.measurements, self.experiment, self.name, core_count())
+        comparison = compare_with(self.measurements, self.experiment, self.name, core_count())
         return replace(comparison, results=str(results))
 
 

@@ -25,6 +25,7 @@ from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
+from chaosctl.search.baseline_changes import SCREENING_SEEDS, find_changes
 from chaosctl.search.explore.schedule_job import ScheduleJob, load_with_durations, try_schedule
 from chaosctl.search.explore.schedules import faults_at
 from chaosctl.search.pool.local import JobFailure, Pool
@@ -180,15 +181,13 @@ def _baseline_regressions(name: str, experiment: Experiment) -> Iterator[str]:
     before = baseline.read(path)
 
     # The other seeds run only if the first ones look worse, to tell a regression from chance.
-    other_seeds = baseline.SEEDS[len(baseline.SCREENING_SEEDS) :]
+    other_seeds = baseline.SEEDS[len(SCREENING_SEEDS) :]
     results: list[SeedResult] = []
-    for seeds in (baseline.SCREENING_SEEDS, other_seeds):
+    for seeds in (SCREENING_SEEDS, other_seeds):
         results += [run_seed(SeedJob(before.experiment, seed)) for seed in seeds]
         now = baseline.from_results(before.experiment, results)
         has_all_seeds = seeds == other_seeds
-        differences = baseline.find_changes(
-            before, now, experiment.expect.tolerance, require_significance=has_all_seeds
-        )
+        differences = find_changes(before, now, experiment.expect.tolerance, require_significance=has_all_seeds)
         if not any(difference.is_worse for difference in differences):
             return
 

@@ -18,17 +18,8 @@ from chaosctl.experiment.load import load_file
 from chaosctl.reports.searches.baseline_text import render
 from chaosctl.reports.symbols import symbols_for
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.baseline import (
-    FORMAT_VERSION,
-    SEEDS,
-    Baseline,
-    SeedVerdict,
-    compare_with,
-    find_changes,
-    from_results,
-    path_of,
-    read,
-)
+from chaosctl.search.baseline import FORMAT_VERSION, SEEDS, Baseline, SeedVerdict, from_results, path_of, read
+from chaosctl.search.baseline_changes import compare_with, find_changes
 from chaosctl.search.pool.local import core_count
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.support.errors import BadInput

@@ -7,7 +7,7 @@ A baseline holds the results that an experiment had with several seeds, saved by
 the same seeds with today's code. A change is a metric or a seed's verdict that now differs. A regression is a change
 for the worse that exceeds the experiment's `tolerance`, and that chance does not explain.
 
-`search/baseline.py` decides which changes are regressions, and lists the worst first. This module only words them. The
+`search/baseline_changes.py` finds the regressions, and lists the worst first. This module only words them. The
 Markdown, HTML and JUnit reports reuse the parts of this text.
 """
 

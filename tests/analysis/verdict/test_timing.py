@@ -16,6 +16,7 @@ from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.validation.options import duration_options
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
+from chaosctl.search.baseline_changes import find_changes
 from chaosctl.search.explore import Exploration
 from chaosctl.search.explore.schedule_job import ScheduleResult
 from chaosctl.search.explore.schedules import FaultDurations
@@ -223,6 +224,6 @@ def test_only_a_suspected_seed_is_worse_than_a_baseline_that_passed(is_suspected
     before = baseline.from_results("", ALL_PASSED)
     now = baseline.from_results("", with_last_seed_unknown(is_suspected=is_suspected))
 
-    changes = baseline.find_changes(before, now, tolerance=None)
+    changes = find_changes(before, now, tolerance=None)
 
     assert [change.is_worse for change in changes] == [is_suspected]

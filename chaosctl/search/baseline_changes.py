@@ -1,0 +1,232 @@
+"""`run --baseline`: run the experiment of a saved baseline with the current code, and decide what has got worse.
+
+That takes two steps. The *screening* runs only 5 of the 20 seeds, which is enough when nothing has changed. If anything
+looks worse, the other 15 run too. If the user has edited the experiment, the report names the keys that we ignored.
+
+Equal seeds do not guarantee equal runs: code that draws one more random number shifts all later draws. So a difference
+may be chance, and counts only if it is statistically significant. `alpha` is the level of those tests.
+
+A metric can get worse in three ways:
+
+- Its median moves in the wrong direction, by more than the tolerance.
+- Most seeds no longer have a value.
+- More seeds have only a *lower bound*, such as the length of an outage that had not ended when the run did.
+"""
+
+import math
+from collections.abc import Iterator
+from statistics import median
+from typing import Any
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison
+from chaosctl.analysis.metrics import load as load_metric
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.toml.positions import KeyPath, path_text
+from chaosctl.search.baseline import SEEDS, Baseline, SeedVerdict, from_results, simulate_seeds
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, plan_of
+from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
+from chaosctl.support.text import plural
+
+SCREENING_SEEDS = range(5)
+
+IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder")
+"""Keys of an experiment that do not affect a baseline's runs."""
+
+DEFAULT_TOLERANCE = 0.05
+"""How much worse a median may get. This is absolute for shares, and otherwise relative to the baseline.
+
+An availability of 0.90 may fall to 0.85, and a latency of 200 ms may rise to 210 ms.
+"""
+
+EPSILON = 1e-9
+"""Keeps a rounding error from pushing a change beyond the tolerance."""
+
+
+def compare_with(before: Baseline, current_experiment: Experiment, file: str, workers: int) -> BaselineComparison:
+    """Run a baseline's experiment with the current code, and report the changes.
+
+    `current_experiment` supplies the tolerance. `file` is its name on the command line.
+    """
+    saved_experiment = plan_of(SeedJob(before.experiment, seed=0)).experiment
+    changed_keys = _changed_keys(as_written(saved_experiment), as_written(current_experiment), path=())
+    edits = [path for path in changed_keys if path[0] not in IGNORED_KEYS]
+
+    tolerance = current_experiment.expect.tolerance
+    after = _measure_again(before, tolerance, workers)
+    differences = find_changes(before, after, tolerance)
+    # The saved experiment judges its runs by the old `[expect]`. If the user has edited that table, those verdicts are
+    # no longer what the user asks for.
+    if any(path[0] == "expect" for path in edits):
+        differences = [change for change in differences if change.what != "verdict"]
+
+    return BaselineComparison(
+        experiment=current_experiment.name,
+        file=file,
+        worse=len({change.what for change in differences if change.is_worse}),
+        changes=differences,
+        not_compared=[path_text(path) for path in edits],
+    )
+
+
+def _measure_again(before: Baseline, tolerance: float | None, workers: int) -> Baseline:
+    """Run the screening seeds of a baseline, and its other seeds too if anything looks worse."""
+    results = simulate_seeds(before.experiment, SCREENING_SEEDS, workers)
+    differences = find_changes(before, from_results(before.experiment, results), tolerance, require_significance=False)
+    if any(change.is_worse for change in differences):
+        results += simulate_seeds(before.experiment, SEEDS[len(SCREENING_SEEDS) : len(before.seeds)], workers)
+    return from_results(before.experiment, results)
+
+
+def _changed_keys(before: Any, now: Any, path: KeyPath) -> Iterator[KeyPath]:
+    """Yield the path of each key whose value differs between two TOML values."""
+    if path == ("expect", "tolerance"):  # The comparison uses the current tolerance, so this edit does take effect.
+        return
+    if isinstance(before, dict) or isinstance(now, dict):
+        old, new = before or {}, now or {}
+        for key in dict.fromkeys([*old, *new]):
+            yield from _changed_keys(old.get(key), new.get(key), (*path, key))
+    elif isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
+        for number, (old, new) in enumerate(zip(before, now, strict=True)):
+            yield from _changed_keys(old, new, (*path, number))
+    elif before != now:
+        yield path
+
+
+# Which differences are regressions.
+
+
+def find_changes(
+    before: Baseline, now: Baseline, tolerance: float | None, *, require_significance: bool = True
+) -> list[BaselineChange]:
+    """Compare two baselines over the seeds of `now`. Regressions come first, ordered by size.
+
+    The few screening seeds cannot reach significance, so they are compared without that test.
+    """
+    if tolerance is None:
+        tolerance = DEFAULT_TOLERANCE
+    names = dict.fromkeys([*before.metrics, *now.metrics])
+    if require_significance:
+        verdict_alpha = ALPHA
+        metric_alpha = ALPHA / max(1, len(names))  # Bonferroni: among dozens of metrics, some differ by chance.
+    else:
+        verdict_alpha = metric_alpha = 1.0  # No p-value exceeds 1, so every difference counts.
+
+    metric_changes = [_metric_change(name, before, now, tolerance, metric_alpha) for name in names]
+    changes = [*_verdict_changes(before, now, verdict_alpha), *filter(None, metric_changes)]
+    return sorted(changes, key=lambda change: (not change.is_worse, -_relative_size(change)))
+
+
+def _verdict_changes(before: Baseline, now: Baseline, alpha: float) -> Iterator[BaselineChange]:
+    """Yield a change for each seed that has another verdict than before, or that is suspected of a bug."""
+    pairs = list(zip(before.seeds, now.seeds, strict=False))  # After a screening, `now` has fewer seeds.
+    worse_count = sum(old.as_expected and not new.as_expected for old, new in pairs)
+    better_count = sum(new.as_expected and not old.as_expected for old, new in pairs)
+    is_trend_significant = _are_more_worse(worse_count, better_count, alpha)
+
+    for seed, (old, new) in enumerate(pairs):
+        has_changed = old.verdict != new.verdict or old.as_expected != new.as_expected
+        if has_changed or new.is_suspected:
+            is_worse = _is_verdict_worse(old, new, is_trend_significant=is_trend_significant)
+            why = f"was {old.verdict}, now {new.verdict}: {new.why.removesuffix('.')}"
+            yield BaselineChange(what="verdict", phase="all", is_worse=is_worse, seed=seed, why=why)
+
+
+def _is_verdict_worse(old: SeedVerdict, new: SeedVerdict, *, is_trend_significant: bool) -> bool:
+    """Return whether the new verdict of one seed is a regression.
+
+    A suspected bug, a newly failing check and a run error are regressions even in a single seed. A missed threshold or
+    an unknown verdict may be chance. It counts only if significantly more seeds have got worse than better.
+    """
+    if new.is_suspected:
+        return True
+    if new.as_expected or not old.as_expected:
+        return False
+    newly_failed_checks = set(new.violated) - set(old.violated)
+    return bool(newly_failed_checks) or new.verdict == RUN_ERROR_VERDICT or is_trend_significant
+
+
+def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> BaselineChange | None:
+    """Return how a metric changed, or None if every seed has the same value as before."""
+    metric, phase, slices = MetricKey.parse(name)
+    old = before.sample(name, len(now.seeds))
+    new = now.sample(name, len(now.seeds))
+    if old == new:
+        return None
+    change = BaselineChange(
+        what=metric,
+        side=slices[0] if slices else "",
+        phase=phase,
+        is_worse=False,
+        seed=0,
+        before=median(old.values()) if old else None,
+        now=median(new.values()) if new else None,
+        unit=load_metric(metric).unit,
+    )
+    if not old:
+        return replace(change, seed=min(new), why="had no value before")
+
+    if len(old.keys() - new.keys()) > len(old) / 2:
+        return _judge_lost_values(change, old, new, alpha)
+
+    change = _judge_medians(change, old, new, tolerance, alpha)
+    if change.is_worse or load_metric(metric).better == "higher":  # Then a lower bound cannot hide anything worse.
+        return change
+    old_bounds, new_bounds = before.seeds_with_lower_bound(name, new), now.seeds_with_lower_bound(name, new)
+    return _judge_lower_bounds(change, old_bounds, new_bounds, alpha)
+
+
+def _judge_medians(change: BaselineChange, old: Sample, new: Sample, tolerance: float, alpha: float) -> BaselineChange:
+    """Add the worst seed to a change, and mark it as worse if it exceeds the tolerance and is significant."""
+    sign = -1 if load_metric(change.what).better == "higher" else 1  # Makes a positive difference mean worse.
+    worse_by = {seed: sign * (new[seed] - old[seed]) for seed in old if seed in new}
+    worst_seed = max(worse_by, key=worse_by.__getitem__)
+    change = replace(change, seed=worst_seed, seed_before=old[worst_seed], seed_now=new[worst_seed])
+
+    old_median, new_median = median(old.values()), median(new.values())
+    allowed = tolerance if change.unit == "share" else tolerance * abs(old_median)
+    if sign * (new_median - old_median) <= allowed + EPSILON:
+        return change
+
+    higher, lower = (new, old) if sign > 0 else (old, new)
+    if not is_significantly_higher(higher, lower, alpha):
+        # It may be chance. The report shows how much the baseline's own seeds differ from each other.
+        return replace(change, spread=(min(old.values()), max(old.values())))
+    return replace(change, is_worse=True)
+
+
+def _judge_lost_values(change: BaselineChange, old: Sample, new: Sample, alpha: float) -> BaselineChange:
+    """Judge a metric that most seeds no longer have. That can be the worst change: no answers means no latency."""
+    lost_seeds = old.keys() - new.keys()
+    gained_seeds = new.keys() - old.keys()
+    why = f"{len(lost_seeds)} of {len(old)} seeds no longer have a value"
+    is_worse = _are_more_worse(len(lost_seeds), len(gained_seeds), alpha)
+    return replace(change, seed=min(lost_seeds), why=why, is_worse=is_worse)
+
+
+def _judge_lower_bounds(change: BaselineChange, old: set[int], new: set[int], alpha: float) -> BaselineChange:
+    """Keep a change from looking harmless if, in the seeds `new`, its value is only a lower bound.
+
+    An outage that never ended may measure less than one that did. So it is worse if significantly more seeds have one.
+    """
+    if not new:
+        return change
+    is_worse = len(new) > len(old) and _are_more_worse(len(new - old), len(old - new), alpha)
+    why = f"only a lower bound in {len(new)} {plural(len(new), 'seed')}, and in {len(old)} before"
+    seed = min(new - old or new)
+    return replace(change, is_worse=is_worse, why=why, seed=seed, seed_before=None, seed_now=None, spread=None)
+
+
+def _are_more_worse(worse_count: int, better_count: int, alpha: float) -> bool:
+    """Return whether significantly more seeds have got worse than better. This is the sign test."""
+    return signed_rank_p_value([1] * worse_count + [-1] * better_count) <= alpha
+
+
+def _relative_size(change: BaselineChange) -> float:
+    """Return a change relative to the baseline's value, or infinity if there is no such ratio."""
+    if not change.before or change.now is None:
+        return math.inf
+    return abs(change.now - change.before) / abs(change.before)
