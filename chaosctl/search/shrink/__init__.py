@@ -9,16 +9,14 @@ random workload with a *script*, a fixed list of operations, and random faults w
 """
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
 from chaosctl.analysis.history.files.search_documents import ShrinkDocument
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
@@ -27,24 +25,12 @@ from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.subjects import subject_of
-from chaosctl.search.shrink.reduction import Reduction, ValueChange, with_script
-from chaosctl.search.shrink.single_messages import (
-    has_random_messages,
-    script_of,
-    with_constant_latency,
-    with_single_messages,
-)
+from chaosctl.search.shrink.reduction import Reduction, ValueChange
+from chaosctl.search.shrink.single_messages import has_random_messages, simulated_script, without_chance
 from chaosctl.support.errors import BadInput, RunError
-from chaosctl.support.units import NS_PER_S
 
 RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""
-
-MAX_SINGLE_MESSAGES = 30
-"""If a failure needs faults on more messages than this, the random fault is the shorter explanation."""
-
-MAX_SEEDS = 20
-"""Seeds to try, until the failure of one survives the change from random faults to faults on single messages."""
 
 CONFIRMATION_RUNS = 5
 """Runs of a real system for the final experiment."""
@@ -127,27 +113,27 @@ class _BudgetSpentError(Exception):
 
 
 class _RunSummary(NamedTuple):
-    """One run: the failed checks and metrics, the verdict's reason, and for a simulation its recording."""
+    """One run: the failed checks and metrics, and the verdict's reason."""
 
     violated: frozenset[str]
     why: str
-    recording: Recording | None = None
 
 
 def _reproduce(experiment: Experiment) -> ShrinkResult:
     """Run the original experiment until it fails, and return it as the first result. Raises BadInput otherwise."""
     plan = _plan(experiment)
-    runtime = _RUNTIMES[plan.subject.default_runtime]
-    if runtime.is_repeatable:
+    is_simulated = plan.subject.default_runtime == "simulation"
+    if is_simulated:
         # A run may end too early to prove a failure, such as replicas that never agree again.
         # `simulate_to_verdict` then extends it, and we shrink that longer plan.
         plan = simulate_to_verdict(plan, None).plan
 
-    for _ in range(runtime.runs_per_proposal):
-        summary = runtime.run(plan)
+    for _ in range(1 if is_simulated else RUNS_PER_PROPOSAL):
+        summary = _run(plan, is_simulated=is_simulated)
         if summary.violated:
             return ShrinkResult(_starting_point(plan, summary.violated), summary.violated, summary.why)
-    raise BadInput(f"{experiment.name}: no check fails {runtime.where} with seed {experiment.seed}: {summary.why}")
+    where = "in simulation" if is_simulated else f"in {RUNS_PER_PROPOSAL} runs"
+    raise BadInput(f"{experiment.name}: no check fails {where} with seed {experiment.seed}: {summary.why}")
 
 
 class _Shrinker:
@@ -160,22 +146,20 @@ class _Shrinker:
         self._budget = budget
         self._started_s = started_s
         self._progress = progress
-        self._runtime = _RUNTIMES[subject_of(result.experiment).default_runtime]
+        self._is_simulated = subject_of(result.experiment).default_runtime == "simulation"
 
     def run(self) -> ShrinkResult:
+        """Reduce until a whole round changes nothing, or until the budget is spent."""
         result = self._result
         reduction = Reduction(result.experiment, self._still_fails)
         try:
             reduction.remove_parts()
-            if self._runtime.is_repeatable and has_random_messages(reduction.smallest):
-                reduction = self._without_chance(result.experiment) or reduction
+            if self._is_simulated and has_random_messages(reduction.smallest):
+                reduction = without_chance(result.experiment, self._still_fails) or reduction
             reduction.reduce_once()
-            while True:
-                if self._runtime.is_repeatable and not reduction.smallest.workload.script:
-                    plan = _plan(reduction.smallest)
-                    reduction.try_script(script_of(plan, _simulate(plan).recording, plan.experiment.duration))
-                if not reduction.reduce_once():
-                    break
+            self._try_script(reduction)
+            while reduction.reduce_once():
+                self._try_script(reduction)
         except (_BudgetSpentError, KeyboardInterrupt):
             result.is_cut_short = True
 
@@ -185,25 +169,9 @@ class _Shrinker:
         self._confirm()
         return result
 
-    def _without_chance(self, original: Experiment) -> Reduction | None:
-        """Return a reduction in which a script and faults on single messages replace all that was random.
-
-        They repeat a run only roughly, so its failure may vanish. Then the failure of another seed may survive.
-        None means that no attempt has succeeded.
-        """
-        for attempt in filter(self._still_fails, _other_seeds_and_latencies(original)):
-            reduction = Reduction(attempt, self._still_fails)
-            reduction.shorten()
-            proposals = _proposals_without_chance(reduction.smallest)
-            if proposal := next(filter(self._still_fails, proposals), None):
-                # Most of its many faults go at once. They were never in the user's file, so the report omits them.
-                cleanup = Reduction(proposal, self._still_fails)
-                cleanup.remove_parts()
-                if len(cleanup.smallest.faults) > len(original.faults) + MAX_SINGLE_MESSAGES:
-                    return None
-                reduction.continue_from(cleanup.smallest, _changes_without_chance(original, attempt))
-                return reduction
-        return None
+    def _try_script(self, reduction: Reduction) -> None:
+        if self._is_simulated and not reduction.smallest.workload.script:
+            reduction.try_script(simulated_script(reduction.smallest))
 
     def _still_fails(self, proposal: Experiment) -> bool:
         """Return whether a proposal is valid, and fails like the original in a majority of its runs."""
@@ -213,7 +181,7 @@ class _Shrinker:
         except BadInput:
             return False
 
-        majority = self._runtime.runs_per_proposal // 2 + 1
+        majority = 1 if self._is_simulated else RUNS_PER_PROPOSAL // 2 + 1
         failures = passes = 0
         while max(failures, passes) < majority:
             if self._fails_like_original(self._run_within_budget(plan)):
@@ -233,16 +201,17 @@ class _Shrinker:
             raise _BudgetSpentError
         result.runs += 1
         self._progress(result)
-        return self._runtime.run(plan)
+        return _run(plan, is_simulated=self._is_simulated)
 
     def _confirm(self) -> None:
         """Run the final experiment again, to record why and how often it fails."""
         result = self._result
-        summaries = [self._runtime.run(_plan(result.experiment)) for _ in range(self._runtime.confirmation_runs)]
+        runs = 1 if self._is_simulated else CONFIRMATION_RUNS
+        summaries = [_run(_plan(result.experiment), is_simulated=self._is_simulated) for _ in range(runs)]
         failures = [summary for summary in summaries if self._fails_like_original(summary)]
         if failures:
             result.why = failures[0].why
-        result.confirmed = None if self._runtime.is_repeatable else len(failures)
+        result.confirmed = None if self._is_simulated else len(failures)
 
 
 def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
@@ -261,77 +230,17 @@ def _plan(experiment: Experiment) -> Plan:
     return make_plan(experiment, experiment.seed or 0)
 
 
-def _simulate(plan: Plan) -> _RunSummary:
-    """Run a plan in memory."""
+def _run(plan: Plan, *, is_simulated: bool) -> _RunSummary:
+    """Run a plan in memory, or on processes in a temporary folder. A run that breaks down violates nothing."""
     try:
-        recording, verdict = judge_in_simulation(plan, messages_wanted=True)
+        if is_simulated:
+            _, verdict = judge_in_simulation(plan, messages_wanted=True)
+        else:
+            with TemporaryDirectory() as folder:
+                run = run_slow_enough(plan, Path(folder))
+            if run.interrupted:
+                raise KeyboardInterrupt
+            verdict = run.verdict
     except RunError as error:
         return _RunSummary(violated=frozenset(), why=str(error))
-    return _RunSummary(frozenset(verdict.violated), verdict.why, recording)
-
-
-def _run_on_processes(plan: Plan) -> _RunSummary:
-    """Run a plan on processes in a temporary folder."""
-    with TemporaryDirectory() as folder:
-        try:
-            run = run_slow_enough(plan, Path(folder))
-        except RunError as error:
-            return _RunSummary(violated=frozenset(), why=str(error))
-    if run.interrupted:
-        raise KeyboardInterrupt
-    return _RunSummary(frozenset(run.verdict.violated), run.verdict.why)
-
-
-class _Runtime(NamedTuple):
-    """How a proposal is run, and how often."""
-
-    run: Callable[[Plan], _RunSummary]
-    where: str
-    is_repeatable: bool = True
-    """Whether the seed decides the run, so that one is enough and a script can repeat it."""
-    runs_per_proposal: int = 1
-    confirmation_runs: int = 1
-
-
-_RUNTIMES = {
-    "simulation": _Runtime(_simulate, "in simulation"),
-    "processes": _Runtime(
-        _run_on_processes,
-        f"in {RUNS_PER_PROPOSAL} runs",
-        is_repeatable=False,
-        runs_per_proposal=RUNS_PER_PROPOSAL,
-        confirmation_runs=CONFIRMATION_RUNS,
-    ),
-}
-
-
-# Replacing chance with a script and with faults on single messages.
-
-
-def _other_seeds_and_latencies(original: Experiment) -> Iterator[Experiment]:
-    """Yield variants that still have random messages. A constant latency comes first: it needs far fewer faults."""
-    constant = with_constant_latency(original)
-    variants = [original] if constant == original else [constant, original]
-    for variant, offset in product(filter(has_random_messages, variants), range(MAX_SEEDS)):
-        yield variant.model_copy(update={"seed": ((original.seed or 0) + offset) % 2**63})
-
-
-def _proposals_without_chance(experiment: Experiment) -> Iterator[Experiment]:
-    """Yield experiments that repeat the run of this one with a script and with faults on single messages."""
-    plan = _plan(experiment)
-    recording = _simulate(plan).recording
-    if recording is None:
-        return
-    # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
-    for duration_s in (experiment.duration, recording.info.end_ns / NS_PER_S):
-        proposal = with_single_messages(experiment.model_copy(update={"duration": duration_s}), recording)
-        yield with_script(proposal, experiment.workload.script or script_of(plan, recording, duration_s))
-
-
-def _changes_without_chance(original: Experiment, attempt: Experiment) -> dict[str, ValueChange]:
-    changes = {"random loss, duplicates and delays": ValueChange("any message", "single messages")}
-    if not original.workload.script:
-        changes["workload"] = ValueChange("random", "a script")
-    if attempt.seed != original.seed:
-        changes["seed"] = ValueChange(str(original.seed), str(attempt.seed))
-    return changes
+    return _RunSummary(frozenset(verdict.violated), verdict.why)

@@ -1,4 +1,4 @@
-"""Writes down what chance did in a simulated run: one fault per message, and a script of the operations.
+"""Replaces what chance did in a simulated run with one fault per message, and a script of the operations.
 
 Random loss resists shrinking. Without one operation, the dice fall on other messages, and the failure is gone. So we
 write down what the dice did, and make the network itself reliable and constant:
@@ -9,12 +9,12 @@ write down what the dice did, and make the network itself reliable and constant:
     match = { message = "put", from = "n1", to = "n3", nth = 1 }
 
 Such faults do not depend on each other, and `Reduction` can remove all that do not matter. Random duplicates and delays
-get the same treatment. The new experiment only resembles the run, so the caller must test whether it still fails.
+get the same treatment. The new experiment only resembles the run, so its failure may vanish. We then try other seeds.
 """
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import product
 from typing import Any, TypeVar
 
@@ -33,13 +33,46 @@ from chaosctl.experiment.model import (
 )
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss, Reorder
-from chaosctl.runner.plan import Plan
+from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.search_runs import judge_in_simulation
+from chaosctl.search.shrink.reduction import Reduction, ValueChange, with_script
+from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_FAULTS = 400
 """A file may have 500 faults. We keep the last ones, because a shortened run ends soon after its failure."""
 
+MAX_SINGLE_MESSAGES = 30
+"""If a failure needs faults on more messages than this, the random fault is the shorter explanation."""
+
+MAX_SEEDS = 20
+"""Seeds to try, until the failure of one survives the change from random faults to faults on single messages."""
+
 _Rule = TypeVar("_Rule", NetworkTable, LinkRule)
+
+
+def without_chance(original: Experiment, fails: Callable[[Experiment], bool]) -> Reduction | None:
+    """Return a reduction of an experiment that has no random messages and still fails. None if we find none."""
+    for attempt in filter(fails, _other_seeds_and_latencies(original)):
+        reduction = Reduction(attempt, fails)
+        reduction.shorten()
+        proposal = next(filter(fails, _proposals_without_chance(reduction.smallest)), None)
+        if proposal is None:
+            continue
+        # Most of its many faults go at once. They were never in the user's file, so the report omits them.
+        cleanup = Reduction(proposal, fails)
+        cleanup.remove_parts()
+        if len(cleanup.smallest.faults) > len(original.faults) + MAX_SINGLE_MESSAGES:
+            return None
+        reduction.continue_from(cleanup.smallest, _changes_for_report(original, attempt))
+        return reduction
+    return None
+
+
+def simulated_script(experiment: Experiment) -> list[ScriptStep]:
+    """Simulate an experiment, and return its operations as a script."""
+    plan = make_plan(experiment, experiment.seed or 0)
+    return script_of(plan, _record(plan), plan.experiment.duration)
 
 
 def has_random_messages(experiment: Experiment) -> bool:
@@ -108,6 +141,44 @@ def script_of(plan: Plan, recording: Recording | None, duration_s: float) -> lis
             step = {"at": f"{row.time}ns", "node": row.node, "f": row.f}
             steps.append(ScriptStep.model_validate(step | {"value": plan.workload.script_value(row.f, row.value)}))
     return steps
+
+
+def _other_seeds_and_latencies(original: Experiment) -> Iterator[Experiment]:
+    """Yield variants that still have random messages. A constant latency comes first: it needs far fewer faults."""
+    constant = with_constant_latency(original)
+    variants = [original] if constant == original else [constant, original]
+    for variant, offset in product(filter(has_random_messages, variants), range(MAX_SEEDS)):
+        yield variant.model_copy(update={"seed": ((original.seed or 0) + offset) % 2**63})
+
+
+def _proposals_without_chance(experiment: Experiment) -> Iterator[Experiment]:
+    """Yield experiments that repeat the run of this one with a script and with faults on single messages."""
+    plan = make_plan(experiment, experiment.seed or 0)
+    recording = _record(plan)
+    if recording is None:
+        return
+    # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
+    for duration_s in (experiment.duration, recording.info.end_ns / NS_PER_S):
+        proposal = with_single_messages(experiment.model_copy(update={"duration": duration_s}), recording)
+        yield with_script(proposal, experiment.workload.script or script_of(plan, recording, duration_s))
+
+
+def _changes_for_report(original: Experiment, attempt: Experiment) -> dict[str, ValueChange]:
+    changes = {"random loss, duplicates and delays": ValueChange("any message", "single messages")}
+    if not original.workload.script:
+        changes["workload"] = ValueChange("random", "a script")
+    if attempt.seed != original.seed:
+        changes["seed"] = ValueChange(str(original.seed), str(attempt.seed))
+    return changes
+
+
+def _record(plan: Plan) -> Recording | None:
+    """Simulate a plan, and return its recording with all messages. None if the run breaks down."""
+    try:
+        recording, _ = judge_in_simulation(plan, messages_wanted=True)
+    except RunError:
+        return None
+    return recording
 
 
 def _is_random(fault: FaultTable) -> bool:
