@@ -7,6 +7,7 @@ there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (
 half-open can pick such a message out of its stream (`can_hit_one_message`).
 """
 
+from collections.abc import Callable
 from typing import Any, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator, model_validator
@@ -17,7 +18,7 @@ from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.network.effect import Effect, MessageFilter
+from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.faults.occurrence import Occurrence
@@ -38,7 +39,10 @@ MAX_BURST_NS = 10 * NS_PER_S
 """A burst ends after this time even if it has resets left: a program whose pool is empty sends no more messages."""
 
 RACE_DELAY_S = 0.001
-"""Only separates the held message from those before it. The trial decides how long it waits."""
+"""In a *race*, a message is held while a second request overtakes it. `runner/trials/` decides for how long. This delay
+only separates the held message from those before it."""
+
+_LinkFilter = Callable[[str, str], bool]
 
 
 class LinkFault(Fault):
@@ -104,20 +108,24 @@ class LinkFault(Fault):
             return "no node was leader"
 
         occurrence.details = self.details()
-        matches: MessageFilter | None
+        is_on_link: _LinkFilter | None
         if self.match is not None:
-            matches = self._aim_by_match(self.match, occurrence, control)
+            is_on_link = self._aim_by_match(self.match, occurrence, control)
         elif self.target is not None:
-            matches = self._aim_by_target(self.target, occurrence, control)
+            is_on_link = self._aim_by_target(self.target, occurrence, control)
         else:
-            matches = self._aim_by_from_and_to(occurrence, control)
-        if matches is None:
+            is_on_link = self._aim_by_from_and_to(occurrence, control)
+        if is_on_link is None:
             return "its target was empty"
+        wanted_type = self.match.message if self.match else self.message
+
+        def matches(source: str, dest: str, message_type: str) -> bool:
+            return wanted_type in (None, message_type) and is_on_link(source, dest)
 
         effect = Effect(matches)
         if control.has_labels and self.can_hit_one_message:
-            occurrence.label = self.match.message if self.match else self.message
-            effect.selects_by_label = occurrence.label is not None
+            occurrence.label = wanted_type
+            effect.selects_by_label = wanted_type is not None
         if self.match is not None:
             effect.skip = self.match.nth - 1
             effect.limit = self.match.count
@@ -153,49 +161,34 @@ class LinkFault(Fault):
             effect.delay = ConstantSampler(delay_s)
             occurrence.length_ns = to_ns(delay_s)
 
-    # Each of these stores the targets in `occurrence`, and returns a filter for their messages, or None without any.
+    # Each of these stores the targets in `occurrence`, and returns a filter for their links, or None without any.
 
-    def _aim_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> MessageFilter | None:
+    def _aim_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         occurrence.targets = resolve_target(target, control)
         nodes = frozenset(occurrence.targets)
-        wanted_type = self.message
+        return (lambda source, dest: source in nodes or dest in nodes) if nodes else None
 
-        def matches(source: str, dest: str, message_type: str) -> bool:
-            return (source in nodes or dest in nodes) and _is_of_type(message_type, wanted_type)
-
-        return matches if nodes else None
-
-    def _aim_by_from_and_to(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
+    def _aim_by_from_and_to(self, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         """Select by `from` and `to`. A key that is left out matches every sender or receiver."""
         sources = resolve_ends(self.source, control) if self.source is not None else None
         dests = resolve_ends(self.dest, control) if self.dest is not None else None
-        wanted_type = self.message
-
-        def matches(source: str, dest: str, message_type: str) -> bool:
-            return (
-                (sources is None or is_among(source, sources))
-                and (dests is None or is_among(dest, dests))
-                and _is_of_type(message_type, wanted_type)
-            )
-
         occurrence.targets = sort_nodes({*(sources or ()), *(dests or ())}, control)
         if sources is not None:
             occurrence.details["from"] = sorted(sources)
         if dests is not None:
             occurrence.details["to"] = sorted(dests)
 
-        matches_nobody = sources == frozenset() or dests == frozenset()
-        return None if matches_nobody else matches
+        def is_on_link(source: str, dest: str) -> bool:
+            return (sources is None or is_among(source, sources)) and (dests is None or is_among(dest, dests))
 
-    def _aim_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> MessageFilter:
+        matches_nobody = sources == frozenset() or dests == frozenset()
+        return None if matches_nobody else is_on_link
+
+    def _aim_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> _LinkFilter:
         is_source = name_matcher(match.source, control)
         is_dest = name_matcher(match.dest, control)
-
-        def matches(source: str, dest: str, message_type: str) -> bool:
-            return _is_of_type(message_type, match.message) and is_source(source) and is_dest(dest)
-
         occurrence.targets = sort_nodes(target_names(match.source) + target_names(match.dest), control)
-        return matches
+        return lambda source, dest: is_source(source) and is_dest(dest)
 
 
 class Delay(LinkFault):
@@ -297,11 +290,7 @@ class Reset(LinkFault):
         """Affect the TCP traffic between nodes, or else the labelled messages in it."""
         effect.reset = self.probability
         if self.burst is not None:
-            # If the fault names no label, any message of a client's request counts, and each link has its own burst.
-            effect.needs_id = effect.per_link = not effect.selects_by_label
-            effect.selects_by_label = True
-            effect.message_id = None  # Not only the message that fired the trigger, but all that are like it.
-            effect.limit = self.burst
+            _widen_to_burst(effect, self.burst)
         matches_link = effect.matches
 
         def matches(source: str, dest: str, message_type: str) -> bool:
@@ -339,8 +328,13 @@ class Bandwidth(LinkFault):
         effect.bandwidth = float(self.bytes_per_second)
 
 
-def _is_of_type(message_type: str, wanted_type: str | None) -> bool:
-    return wanted_type is None or message_type == wanted_type
+def _widen_to_burst(effect: Effect, resets: int) -> None:
+    """Make an effect hit this many labelled messages."""
+    if effect.selects_by_label:
+        effect.message_id = None  # Not only the message that fired the trigger, but all that are like it.
+    else:  # The fault names no label. So any message of a client's request counts, and each link has its own burst.
+        effect.selects_by_label = effect.needs_id = effect.per_link = True
+    effect.limit = resets
 
 
 def _counts_per_link(match: Match, control: Control) -> bool:
