@@ -6,7 +6,7 @@ and applies it, and at 4 s it ends it. A fault with a trigger (`when`) first tak
 
     _schedule --> (_arm --> _fire -->) _open_window --> _apply_or_wait --> _apply --> _end
 
-When the workload ends, all faults end, and those that never happened are logged with the reason.
+When the workload (or *load*) ends, all faults end, and those that never happened are logged with the reason.
 
 A crash or stall at a point takes another path. The runner would react too late, so `_arm_to_act` tells the node in
 advance. The node acts by itself, and `saw_point` then records the occurrence.
@@ -74,35 +74,6 @@ class Schedule:
             if planned.fault.after is None:
                 self._schedule(planned, 0)
 
-    def add(self, fault: FaultTable) -> PlannedFault:
-        """Schedule another fault during the run. Its times count from now.
-
-        The runner may withdraw a fault whose message did not come, and add it again for a second try. We then forget
-        the first try. Otherwise `end_load` would log that the fault never happened, even if the second try worked.
-        """
-        self._planned = [other for other in self._planned if other.occurrence_count or other.fault != fault]
-        (planned,) = plan_faults([cast("Fault", fault)], self._control.random, self._load_ns)
-        self._planned.append(planned)
-        self.wanted_types |= planned.fault.awaited_messages()
-        self._schedule(planned, self._control.now_ns())
-        return planned
-
-    def withdraw(self, planned: PlannedFault) -> None:
-        """Stop waiting for a fault's trigger or target. If it has not started, `planned.why_not_started` says why."""
-        self._without_target = [waiting for waiting in self._without_target if waiting.planned is not planned]
-        if planned in self._armed:
-            planned.why_not_started = self._armed.pop(planned).why_not_fired()
-
-    def end_hold(self, planned: PlannedFault) -> None:
-        """End a fault whose `hold` has let its message go. No timer can know that time."""
-        for occurrence in list(self._active.values()):
-            if occurrence.planned is planned:
-                self._end(occurrence)
-
-    def is_busy(self) -> bool:
-        """Return whether a fault is active or waits for its target."""
-        return bool(self._active or self._without_target)
-
     def saw_message(self, source: str, dest: str, message_type: str) -> None:
         """Report a message before it is routed, so that a fault that it triggers can affect it."""
         if message_type in self.wanted_types:
@@ -152,6 +123,37 @@ class Schedule:
         faults = [occurrence.planned.fault for occurrence in self._active.values()]
         return [fault.name or fault.kind for fault in faults]
 
+    # Calls from a driver, which chooses its faults one by one during the run: `add`, wait, then `withdraw`.
+
+    def add(self, fault: FaultTable) -> PlannedFault:
+        """Schedule another fault during the run. Its times count from now.
+
+        The runner may withdraw a fault whose message did not come, and add it again for a second try. We then forget
+        the first try. Otherwise `end_load` would log that the fault never happened, even if the second try worked.
+        """
+        self._planned = [other for other in self._planned if other.occurrence_count or other.fault != fault]
+        (planned,) = plan_faults([cast("Fault", fault)], self._control.random, self._load_ns)
+        self._planned.append(planned)
+        self.wanted_types |= planned.fault.awaited_messages()
+        self._schedule(planned, self._control.now_ns())
+        return planned
+
+    def withdraw(self, planned: PlannedFault) -> None:
+        """Stop waiting for a fault's trigger or target. If it has not started, `planned.why_not_started` says why."""
+        self._without_target = [waiting for waiting in self._without_target if waiting.planned is not planned]
+        if planned in self._armed:
+            planned.why_not_started = self._armed.pop(planned).why_not_fired()
+
+    def end_hold(self, planned: PlannedFault) -> None:
+        """End a fault that has held a message back for a second request (`PlannedFault.hold`). It has no timer."""
+        for occurrence in list(self._active.values()):
+            if occurrence.planned is planned:
+                self._end(occurrence)
+
+    def is_busy(self) -> bool:
+        """Return whether a fault is active or waits for its target."""
+        return bool(self._active or self._without_target)
+
     # Opening windows.
 
     def _schedule(self, planned: PlannedFault, origin_ns: int) -> None:
@@ -159,21 +161,21 @@ class Schedule:
         planned.has_origin_passed = True
         planned.why_not_started = "the workload ended first"
         if planned.fault.when is None:
-            self._schedule_window(planned, origin_ns)
+            self._set_window_timer(planned, origin_ns)
         else:
             self._call_during_load(origin_ns + planned.arm_after_ns, lambda: self._arm(planned))
 
-    def _schedule_window(self, planned: PlannedFault, origin_ns: int) -> None:
+    def _set_window_timer(self, planned: PlannedFault, origin_ns: int) -> None:
         """Set a timer for the fault's next window. Each window schedules its successor when it opens."""
         if not planned.windows:
             return
 
-        def open_window() -> None:
+        def on_timer() -> None:
             window = planned.windows.pop(0)
-            self._schedule_window(planned, origin_ns)
+            self._set_window_timer(planned, origin_ns)
             self._open_window(planned, window)
 
-        self._call_during_load(origin_ns + planned.windows[0].start_ns, open_window)
+        self._call_during_load(origin_ns + planned.windows[0].start_ns, on_timer)
 
     def _arm(self, planned: PlannedFault) -> None:
         assert planned.fault.when is not None, "only a fault with a trigger is armed"
@@ -211,7 +213,7 @@ class Schedule:
         if repeats_by_timer or not planned.windows:
             del self._armed[planned]
         if repeats_by_timer:
-            self._schedule_window(planned, self._control.now_ns())
+            self._set_window_timer(planned, self._control.now_ns())
         if message is not None and planned.hold is not None:
             message.hold = planned.hold
         self._open_window(planned, window, fired_by, message)
