@@ -63,7 +63,7 @@ class Site(NamedTuple):
 
     @property
     def group(self) -> MessageKind:
-        """What it shares with its repeats, and with its request or answer."""
+        """The kind of the call that it belongs to, label included. A call and its answer have the same."""
         return MessageKind(self.caller, self.callee, asked_label(self.message.label))
 
     def __str__(self) -> str:
