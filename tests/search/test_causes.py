@@ -9,13 +9,8 @@ from chaosctl.experiment.model import ServiceTable
 from chaosctl.faults.network.labelled import common_label, has_label
 from chaosctl.runner.trials.client import MessageKind
 from chaosctl.search.application.candidates import Candidate
-from chaosctl.search.application.causes import (
-    blame_resets_first,
-    explained_by_late_work,
-    group_by_cause,
-    suspect_of,
-    unexplained_checks,
-)
+from chaosctl.search.application.causes import blame_resets_first, group_by_cause, suspect_of
+from chaosctl.search.application.findings import explained_by_late_work, unexplained_checks
 from chaosctl.search.application.sites import Site
 
 

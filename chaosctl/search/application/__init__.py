@@ -3,10 +3,10 @@
 An *application* is a user's own services with their databases. The steps are, in this order:
 
 - `sites.py` finds the messages that a request always causes.
-- `candidates.py` lists the trials that are worth running at them: faults and races at single messages.
+- `candidates.py` and `trial_plan.py` list the *trials* that are worth running: a fault or race at one such message.
 - `search.py` runs those trials, and notes what they leave untested. A trial that goes wrong is a *suspect*.
-- `causes.py` groups the suspects.
-- `confirmation.py` repeats each group on new servers, and turns it into a *finding*.
+- `causes.py` groups the suspects, and `confirmation.py` repeats each group on new servers.
+- `findings.py` turns a group into a *finding*, unless it is accepted, or its missing work has only come late.
 
 This module joins the steps and decides the verdict.
 A pass needs more than the lack of findings: there must also be no *gap*, which is something that should have been
@@ -14,8 +14,6 @@ tested and was not, such as a trial for which no time was left.
 """
 
 import time
-from collections import defaultdict
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
@@ -32,15 +30,15 @@ from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
-from chaosctl.search.application.causes import Suspect, unexplained_checks
-from chaosctl.search.application.confirmation import ApplicationFile, Examination
+from chaosctl.search.application.confirmation import ApplicationFile
+from chaosctl.search.application.findings import Examination, unexplained_checks
 from chaosctl.search.application.search import FaultSearch, Progress
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.units import NS_PER_S
 
-JUDGED_GAPS = ("not-started/", "no-effect/", BUSY_MACHINE)
-"""The gaps of a run that the search judges by itself: not every trial that was missed matters."""
+GAPS_LEFT_TO_SEARCH = ("not-started/", "no-effect/", BUSY_MACHINE)
+"""Prefixes of gaps that any other run would report. Here `FaultSearch.gaps` decides which missed trials matter."""
 
 
 def explore_application(
@@ -61,7 +59,7 @@ def explore_application(
     gaps = [
         *(event.why for event in events_of(run.recording, UnlabelledTraffic)),
         *search.gaps(),
-        *(gap.text for gap in coverage_gaps(run.recording) if not gap.cause.startswith(JUDGED_GAPS)),
+        *(gap.text for gap in coverage_gaps(run.recording) if not gap.cause.startswith(GAPS_LEFT_TO_SEARCH)),
     ]
     tried = sum(not trial.missed for trial in search.trials.values())
     verdict, why = _decide_verdict(examination, checks, gaps, tried)
@@ -81,7 +79,7 @@ def explore_application(
         tried=tried,
         findings=examination.findings,
         accepted=list(examination.describe_accepted()),
-        remarks=list(_remarks(search, examination.late_work)),
+        remarks=[*examination.describe_late_work(), *search.remarks()],
         gaps=gaps,
         not_tested=[
             *search.notes,
@@ -95,15 +93,6 @@ def explore_application(
     )
     _save(exploration, run)
     return exploration
-
-
-def _remarks(search: FaultSearch, late_work: list[Suspect]) -> Iterator[str]:
-    yield from dict.fromkeys(f"The work was only late: {suspect.symptom.title}" for suspect in late_work)
-    requests: defaultdict[str, list[str]] = defaultdict(list)
-    for candidate, trial in search.trials.items():
-        if trial.remark and not trial.symptom and candidate.request not in requests[trial.remark]:
-            requests[trial.remark].append(candidate.request)
-    yield from (f"{', '.join(names)}: {remark}." for remark, names in requests.items())
 
 
 def _decide_verdict(

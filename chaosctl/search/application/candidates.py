@@ -1,34 +1,36 @@
-"""List the trials that are worth running, and put them in order.
+"""Choose the trials that are worth running for one request. `trial_plan.py` joins the choices for all requests.
 
 The faults test *programs*, the services that run the user's code, and not databases or brokers. One request may cause
-200 messages, but inside a transaction a reset anywhere has the same effect. So the default plan has these trials:
+200 messages, but inside a transaction a reset anywhere has the same effect. So only some *sites* (`sites.py`) matter:
 
-    reset       at each kind of commit and at its answer, and at the first and last read on each link
-    crash       of a program after it has committed or taken a job, and of each server once
+    api -> db: COMMIT               a *commit*: it asks for a lasting change
+    db -> api: answer to COMMIT     its answer. Some commits get none, such as an ack
+    broker -> worker: a job         a *delivery*: it hands work to a program
+
+The default plan has these trials. Each kind has a limit, except that every kind of commit gets a reset.
+
+    reset       at commits, their answers and deliveries, and at the first and last read on each link
+    crash       of a program after it has committed or taken a job
     delay       of a commit, so that a worker can act before it
-    half-open   where a worker waits for a job
-    race        the request is held before a write that may rely on an earlier read, while a second request runs
-
-Each kind has a limit per request, except that every kind of commit gets a reset. `--thorough` tries every message.
-
-`RequestTrials` chooses among the sites of one request. `default_plan` joins the choices for all requests.
+    half-open   at a delivery, where a worker waits for a job
+    race        the request is *held* before a write that may rely on an earlier read, while a second request runs
 """
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass
 from enum import IntEnum
-from itertools import islice, pairwise, starmap, zip_longest
+from itertools import pairwise
 from typing import Literal, TypeVar
 
-from chaosctl.experiment.model import FaultTable, Race, SystemTable
+from chaosctl.experiment.model import FaultTable, Race
 from chaosctl.experiment.services.default_plan import BURST_RESETS, OUTAGE_S
 from chaosctl.experiment.services.workloads import why_it_forgets
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults import FAULTS
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.trials.client import CLIENTS_NAME, MessageKind, TrialClient
+from chaosctl.runner.trials.client import CLIENTS_NAME, MessageKind
 from chaosctl.runner.trials.walk import Target
 from chaosctl.search.application.sites import Link, Site
 from chaosctl.support.registry import load
@@ -143,24 +145,22 @@ class RequestTrials:
         self._may_send_twice = may_send_twice
         self._services = plan.experiment.system.services
         self.sites = [site for site in sites if self._program_under_test(site)]
-        self._firsts = [site for site in self.sites if site.nth == 1]
+        self._firsts = [site for site in self.sites if site.nth == 1]  # The first message of each kind.
         self._commits = [site for site in self._firsts if site.commits and not site.is_answer]
-        self._confirmations = [site for site in self._firsts if site.commits and site.is_answer]
-        confirmed = {site.group for site in self._confirmations}
-        self._unconfirmed = [site for site in self._commits if site.group not in confirmed]
+        self._commit_answers = [site for site in self._firsts if site.commits and site.is_answer]
+        answered = {site.group for site in self._commit_answers}
+        self._unanswered_commits = [site for site in self._commits if site.group not in answered]
         self.deliveries = [site for site in self._firsts if self._is_delivery(site)]
-
-    # The default plan.
 
     def faults(self) -> Iterator[Candidate]:
         """Yield the faults of the default plan. Within each kind, those that find most bugs come first."""
-        yield from (self._trial("reset", site) for site in self._reset_sites())
+        yield from (Candidate(self.target.name, "reset", site) for site in self._reset_sites())
         yield from self._crashes()
         if self.target.is_async:
             yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
         # Whoever waits for work without a timeout never notices that its connection is gone.
         last_deliveries = {site.connection: site for site in self.deliveries}
-        yield from (self._trial("half-open", site) for site in last_deliveries.values())
+        yield from (Candidate(self.target.name, "half-open", site) for site in last_deliveries.values())
 
     def races(self) -> Iterator[Candidate]:
         """Yield the races of the default plan."""
@@ -169,13 +169,12 @@ class RequestTrials:
     def crash_of(self, service: str) -> Candidate | None:
         """Return a crash of a service when it has just confirmed a change or got that confirmed, if it takes part.
 
-        A server that forgets rather crashes when it hands work on. The client has been told by then that all is well.
+        A server without durable data is crashed at a delivery instead. The client has then been told that all is well.
         """
-        forgets = why_it_forgets(service, self._services[service].kind, self._services[service].options)
-        deliveries = self.deliveries if forgets else ()
-        sites = [
-            site for site in (*deliveries, *self._confirmations, *self.sites) if service in (site.caller, site.callee)
-        ]
+        ranked = [*self._commit_answers, *self.sites]
+        if why_it_forgets(service, self._services[service].kind, self._services[service].options):
+            ranked = [*self.deliveries, *ranked]
+        sites = [site for site in ranked if service in (site.caller, site.callee)]
         return self.crash(service, sites[0]) if sites else None
 
     def burst_at(self, link: Link) -> Candidate | None:
@@ -184,22 +183,20 @@ class RequestTrials:
         writes = [site for site in sites if _writes(site)] or sites
         return Candidate(self.target.name, "reset", writes[0], is_burst=True) if sites else None
 
-    # `--thorough`.
-
     def everything(self, max_occurrences: int) -> Iterator[Candidate]:
-        """Yield every trial that may differ from another one. A message is tried at its first few occurrences."""
+        """Yield the trials of `--thorough`: all that may differ. A message is tried at its first few occurrences."""
         sites = [site for site in self.sites if site.commits or site.nth <= max_occurrences]
         committing = {site.exchange for site in sites if site.commits}
         for site in sites:
             program = self._program_under_test(site)
-            yield self._trial("reset", site)
+            yield Candidate(self.target.name, "reset", site)
             # A crash anywhere inside a transaction rolls the whole transaction back.
             if site.commits or site.exchange not in committing:
                 yield self.crash(program, site)
             if site.commits or not site.is_answer:
                 yield self._delay(site)
-            if site in self._confirmations:
-                yield self._trial("half-open", site)
+            if site in self._commit_answers:
+                yield Candidate(self.target.name, "half-open", site)
                 if site.callee != program and not self._services[site.callee].stub:
                     yield self.crash(site.callee, site)
                     yield self.crash(site.callee, site, is_outage=True)
@@ -210,23 +207,27 @@ class RequestTrials:
     def _reset_sites(self) -> list[Site]:
         # The transaction with the most writes is the main work, so the loss of its answer comes first.
         write_counts = Counter(site.exchange for site in self.sites if _writes(site))
-        answers = sorted(self._confirmations, key=lambda site: -write_counts[site.exchange])
-        commits = [*self._unconfirmed, *_spread(self._commits, MAX_LOST_COMMITS)]
+        answers = sorted(self._commit_answers, key=lambda site: -write_counts[site.exchange])
+        commits = [*self._unanswered_commits, *_spread(self._commits, MAX_LOST_COMMITS)]
         # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
         to_client = [site for site in self._firsts if site.message.dest == CLIENTS_NAME and self.target.is_idempotent]
         return [*dict.fromkeys([*answers, *commits, *self.deliveries, *to_client]), *self._some_reads()]
 
+    def _crash_sites(self) -> list[Site]:
+        """Return the sites with work on both sides, the best first. Work is `visible` if a trial sees its result."""
+        visible = [site for site in self._commit_answers if site.message in self.target.work]
+        if not self.target.is_async:  # After the last commit, only the answer is lost.
+            return _spread(visible if self.target.is_idempotent else visible[:-1], MAX_CRASHES // 2)
+        # The next commit goes to another service, such as a job for the broker after a row for the database.
+        handovers = [site for site, following in pairwise(self._commit_answers) if site.callee != following.callee]
+        return [*handovers, *self.deliveries, *self._unanswered_commits, *_spread(visible, MAX_CRASHES)]
+
     def _crashes(self) -> Iterator[Candidate]:
-        """Yield crashes of each program. A crash needs work on both sides of it."""
-        work = [site for site in self._confirmations if site.message in self.target.work]
-        if self.target.is_async:
-            handovers = [site for site, following in pairwise(self._confirmations) if site.callee != following.callee]
-            ranked = [*handovers, *self.deliveries, *self._unconfirmed, *_spread(work, MAX_CRASHES)]
-        else:  # After the last commit, only the answer is lost.
-            ranked = _spread(work if self.target.is_idempotent else work[:-1], MAX_CRASHES // 2)
-        for program in dict.fromkeys(map(self._program_under_test, ranked)):
-            own_sites = [site for site in dict.fromkeys(ranked) if self._program_under_test(site) == program]
-            yield from (self.crash(program, site) for site in own_sites[:MAX_CRASHES])
+        by_program: defaultdict[str, list[Site]] = defaultdict(list)
+        for site in dict.fromkeys(self._crash_sites()):
+            by_program[self._program_under_test(site)].append(site)
+        for program, sites in by_program.items():
+            yield from (self.crash(program, site) for site in sites[:MAX_CRASHES])
 
     def _some_reads(self) -> Iterator[Site]:
         """Yield the first and the last message on each link that commits nothing, such as a read or a first write."""
@@ -290,9 +291,6 @@ class RequestTrials:
     def crash(self, service: str, site: Site | None, *, is_outage: bool = False) -> Candidate:
         return Candidate(self.target.name, "crash", site, crash_target=service, is_outage=is_outage)
 
-    def _trial(self, kind: Literal["reset", "half-open"], site: Site) -> Candidate:
-        return Candidate(self.target.name, kind, site)
-
     def _delay(self, site: Site) -> Candidate:
         """Return a delay. That of a worker with replicas is long, so that its lease on a job may expire meanwhile."""
         program = self._program_under_test(site)
@@ -315,90 +313,6 @@ class _HoldRank(IntEnum):
     INSERT_OR_NEW_TRANSACTION = 1
     """An insert into a table that it has read, or the first write of a transaction."""
     AFTER_OTHER_READ = 2
-
-
-# The trials of all requests.
-
-
-def default_plan(requests: list[RequestTrials], system: SystemTable, client: TrialClient) -> list[Candidate]:
-    """Return the trials of a search without `--thorough`, in their order."""
-    if not requests:
-        return []
-    by_request = []
-    known = set()
-    for request in requests:
-        # A scenario may send the same request in several steps. Only what comes together with it differs then.
-        identity = request.target.label, frozenset(site.message for site in request.sites)
-        if identity in known:
-            by_request.append([trial for trial in request.races() if trial.race == "together"])
-        else:
-            by_request.append([*request.faults(), *request.races()])
-        known.add(identity)
-
-    plan = _in_turns(by_request)
-    plan += [*_resets_of_links(requests, plan, system, client), *_crashes_of_services(requests, plan, system, client)]
-    return _with_outages(_kinds_in_turns(plan), requests, client)
-
-
-def thorough_additions(requests: list[RequestTrials], plan: list[Candidate], max_occurrences: int) -> list[Candidate]:
-    """Return the trials that `--thorough` runs after those of `plan`."""
-    everything = _in_turns([list(request.everything(max_occurrences)) for request in requests])
-    return _kinds_in_turns([trial for trial in everything if trial not in plan])
-
-
-def _resets_of_links(
-    requests: list[RequestTrials], plan: list[Candidate], system: SystemTable, client: TrialClient
-) -> Iterator[Candidate]:
-    """Yield a reset of each link that has none in `plan`, and a burst on each link to a server."""
-    covered = {trial.site.connection for trial in plan if trial.kind == "reset" and trial.site}
-    for link in sorted(starmap(Link, client.links)):
-        if system.services[link.source].stub:
-            continue
-        if link not in covered:
-            yield Candidate(requests[-1].target.name, "reset", site=None, link=link)
-        if client.is_server(link.dest):
-            yield from islice(filter(None, (request.burst_at(link) for request in requests)), 1)
-
-
-def _crashes_of_services(
-    requests: list[RequestTrials], plan: list[Candidate], system: SystemTable, client: TrialClient
-) -> Iterator[Candidate]:
-    """Yield a crash of each service that has none in `plan`."""
-    covered = {trial.crash_target for trial in plan}
-    # A server that hands work on may lose it, so a request with such work comes first.
-    async_first = sorted(requests, key=lambda request: not request.target.is_async)
-    for service in sorted(system.replicas(), key=client.is_server):
-        if service not in covered and not (system.services[service].stub or system.services[service].leave_out):
-            crashes = filter(None, (request.crash_of(service) for request in async_first))
-            yield next(crashes, requests[-1].crash(service, site=None))
-
-
-def _with_outages(plan: list[Candidate], requests: list[RequestTrials], client: TrialClient) -> list[Candidate]:
-    """Add an outage of each server at which a program waits for work. Only such a program can give up for good.
-
-    Some do so only if they are idle, and only at their first reconnection, as in celery#8030. So the outage precedes
-    every trial that breaks such a link. It comes no earlier, because it takes longer than a dozen others.
-    """
-    waiting = {Link(kind.source, kind.dest) for kind in client.background_kinds}
-    waiting.update(Link(site.message.dest, site.message.source) for request in requests for site in request.deliveries)
-    request = max(requests, key=lambda each: each.target.is_async)
-    for server in sorted({link.dest for link in waiting if client.is_server(link.dest)}):
-        links = [link for link in waiting if link.dest == server]
-        position = next((number for number, trial in enumerate(plan) if any(map(trial.breaks, links))), len(plan))
-        plan = [*plan[:position], request.crash(server, site=None, is_outage=True), *plan[position:]]
-    return plan
-
-
-def _kinds_in_turns(trials: list[Candidate]) -> list[Candidate]:
-    """Drop repeats, and let the kinds of trials take turns, so that a search that is cut short has tried each."""
-    by_kind: defaultdict[str, list[Candidate]] = defaultdict(list)
-    for trial in dict.fromkeys(trials):
-        by_kind[trial.kind].append(trial)
-    return _in_turns(by_kind.values())
-
-
-def _in_turns(lists: Iterable[list[Candidate]]) -> list[Candidate]:
-    return [trial for turn in zip_longest(*lists) for trial in turn if trial]
 
 
 def _writes(site: Site) -> bool:

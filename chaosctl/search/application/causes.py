@@ -10,16 +10,18 @@ tables, stubs or effects that are wrong:
     lost in a crash of broker: receipts             the server is to blame, whatever the request
     lost in a crash of broker                       the same, for a Redis that is set up to forget
 
+The words in a name are the kinds of `Symptom`. Work is *lost* if the client was told that all is well, and otherwise
+*half done*. It is *doubled* if it happened twice, and *wiped* if it was there and has vanished. The application is
+*stuck* if it does not recover. "Before" names the first of the request's usual writes that did not happen.
+
 Trials with the same name before the colon are one finding if their subjects overlap.
 """
 
-from collections.abc import Container, Iterable, Mapping, Sequence
-from itertools import product
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple, get_args
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.findings import CheckResult, Verdict
 from chaosctl.analysis.history.trials import Symptom, SymptomKind
 from chaosctl.experiment.model import ServiceTable
 from chaosctl.experiment.services.workloads import why_it_forgets
@@ -53,24 +55,32 @@ class Suspect(NamedTuple):
     """Its place among the trials of its run."""
     cause: Cause
 
-    @property
-    def rank(self) -> tuple[bool, int, int, bool]:
-        """Sorts the worst first, and then the most ordinary fault."""
-        severity = get_args(SymptomKind).index(self.symptom.kind)
-        return bool(self.symptom.doubt), severity, -len(self.symptom.subjects), self.candidate.kind == "half-open"
+
+def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
+    """Return the suspects by cause. The worst group comes first, and in each group the worst suspect."""
+    groups: dict[Cause, list[Suspect]] = {}
+    for suspect in suspects:
+        name, subjects = suspect.cause
+        members = [suspect]
+        for other in list(groups):
+            if other.name == name and (other.subjects & subjects or other.subjects == subjects):
+                subjects |= other.subjects
+                members = groups.pop(other) + members
+        groups[Cause(name, subjects)] = sorted(members, key=_rank)
+    return dict(sorted(groups.items(), key=lambda item: _rank(item[1][0])))
 
 
 def suspect_of(candidate: Candidate, symptom: Symptom, position: int, services: Mapping[str, ServiceTable]) -> Suspect:
     """Return a trial that went wrong, with its cause."""
-    name = candidate.crash_target
-    server = services.get(name or "")
-    if not (name and server and server.kind and symptom.kind in ("wiped", "lost")):
-        return Suspect(candidate, symptom, position, _cause_in_program(candidate, symptom))
-
-    cause = Cause(f"lost in a crash of {name}", frozenset(symptom.subjects))
-    if why := why_it_forgets(name, server.kind, server.options):
-        cause = cause._replace(subjects=frozenset())  # It may lose anything, so one line accepts all.
-        symptom = replace(symptom, details=[why, *symptom.details])
+    name = candidate.crash_target or ""
+    crashed = services.get(name)
+    if crashed and crashed.kind and symptom.kind in ("wiped", "lost"):  # A server has lost work.
+        cause = Cause(f"lost in a crash of {name}", frozenset(symptom.subjects))
+        if why := why_it_forgets(name, crashed.kind, crashed.options):
+            cause = cause._replace(subjects=frozenset())  # It may lose anything, so one line accepts all.
+            symptom = replace(symptom, details=[why, *symptom.details])
+    else:
+        cause = _cause_in_program(candidate, symptom)
     return Suspect(candidate, symptom, position, cause)
 
 
@@ -89,37 +99,8 @@ def blame_resets_first(suspects: Sequence[Suspect]) -> list[Suspect]:
     return [each._replace(cause=causes.get(loss(each), each.cause)) for each in suspects]
 
 
-def explained_by_late_work(cleared: Sequence[Suspect], late: Container[int]) -> list[Suspect]:
-    """Of the suspects that did not go wrong again, return those for which late work is the proven explanation.
-
-    `late` has the positions of the trials whose work is known to come late. Work has also come late if one trial lacked
-    it and a later one had too much of it. Any other suspect may be a bug that needs a rare order.
-    """
-    lacking = [each for each in cleared if each.symptom.kind in ("stuck", "lost", "half done")]
-    surplus = [each for each in cleared if each.symptom.kind in ("doubled", "race") and not each.symptom.is_traced]
-    positions = {each.position for each in lacking if each.position in late}
-    for first, second in product(lacking, surplus):
-        if first.position < second.position and set(second.symptom.subjects) & set(first.symptom.subjects):
-            positions |= {first.position, second.position}
-    return [each for each in cleared if each.position in positions]
-
-
-def unexplained_checks(checks: Mapping[str, CheckResult], suspects: Sequence[Suspect]) -> list[CheckResult]:
-    """Return the results of the search's own checks, without those that only repeat what its suspects show."""
-    results = {name: result for name, result in checks.items() if name != "changes"}
-    if any(suspect.symptom.kind == "stuck" for suspect in suspects):
-        results.pop("progress", None)
-    if any(suspect.symptom.subjects for suspect in suspects):
-        # Their leftovers can make this check unknown. But it ignores their IDs, so a failure is about other requests.
-        effects = results.pop("effects", None)
-        if effects and effects.result is Verdict.FAIL:
-            why = f"{effects.why} No trial showed this, so its cause is not known."
-            results["effects"] = replace(effects, result=Verdict.UNKNOWN, why=why)
-    return list(results.values())
-
-
 def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:
-    request, _, _number = candidate.request.partition(" #")
+    request = candidate.request.partition(" #")[0]  # "POST /pay #2" is the same code as "POST /pay".
     link = f" between {candidate.site.caller} and {candidate.site.callee}" if candidate.site else ""
     if symptom.kind == "scenario fails":  # It has no subjects that could tell two bugs apart.
         name = f"{request}, scenario fails after a {'race' if candidate.kind == 'race' else 'fault'}{link}"
@@ -133,15 +114,8 @@ def _cause_in_program(candidate: Candidate, symptom: Symptom) -> Cause:
     return Cause(name, frozenset(symptom.subjects))
 
 
-def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
-    """Return the suspects by cause. The worst group comes first, and in each group the worst suspect."""
-    groups: dict[Cause, list[Suspect]] = {}
-    for suspect in suspects:
-        name, subjects = suspect.cause
-        members = [suspect]
-        for other in list(groups):
-            if other.name == name and (other.subjects & subjects or other.subjects == subjects):
-                subjects |= other.subjects
-                members = groups.pop(other) + members
-        groups[Cause(name, subjects)] = sorted(members, key=lambda member: member.rank)
-    return dict(sorted(groups.items(), key=lambda item: item[1][0].rank))
+def _rank(suspect: Suspect) -> tuple[bool, int, int, bool]:
+    """Sort proven before doubtful, then by the worse kind, then by more subjects. Of equals, a half-open is last."""
+    symptom = suspect.symptom
+    severity = get_args(SymptomKind).index(symptom.kind)
+    return bool(symptom.doubt), severity, -len(symptom.subjects), suspect.candidate.kind == "half-open"

@@ -2,6 +2,9 @@
 
 A trial that goes wrong is only a *suspect*: all trials share the servers, so an earlier one may be to blame, and the
 search does not wait long for late work. `confirmation.py` later repeats it on new servers.
+
+A `Target` is one request of the user's scenario, such as `POST /orders`. Its *measures* are what it changes, such as
+the number of rows in a table. What stays untested is either a *gap*, which prevents a pass, or only a *note*.
 """
 
 from collections import defaultdict
@@ -18,8 +21,9 @@ from chaosctl.runner.trials.client import MessageKind
 from chaosctl.runner.trials.driver import Trials
 from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, SAMPLE_COUNT, Sampler
 from chaosctl.runner.trials.walk import Diverged, Target
-from chaosctl.search.application.candidates import Candidate, RequestTrials, default_plan, thorough_additions
+from chaosctl.search.application.candidates import Candidate, RequestTrials
 from chaosctl.search.application.sites import Site, find_sites, unreachable_writes
+from chaosctl.search.application.trial_plan import default_plan, thorough_additions
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
@@ -86,7 +90,7 @@ class FaultSearch:
             if self.trials[candidate].symptom and self.first_suspect_ns is None:
                 self.first_suspect_ns = runner.clock.now_ns()
                 self._progress.say(self._status(None))
-        self._note_measures(runner)
+        self._note_what_is_not_compared(runner)
 
     def gaps(self) -> Iterator[str]:
         """Yield a sentence for everything that should have been tested and was not. Any gap prevents a pass."""
@@ -101,6 +105,14 @@ class FaultSearch:
             if (test := candidate.required_test) and test not in covered:
                 covered.add(test)  # One sentence is enough for all its trials.
                 yield f"A trial did not happen: {candidate}. The reason: {trial.missed}."
+
+    def remarks(self) -> list[str]:
+        """Return a sentence for each thing that was unusual but allowed, with the requests that showed it."""
+        requests: defaultdict[str, list[str]] = defaultdict(list)
+        for candidate, trial in self.trials.items():
+            if trial.remark and not trial.symptom and candidate.request not in requests[trial.remark]:
+                requests[trial.remark].append(candidate.request)
+        return [f"{', '.join(names)}: {remark}." for remark, names in requests.items()]
 
     def _reason_to_stop(self, runner: Trials) -> str | None:
         if runner.is_broken:
@@ -133,32 +145,22 @@ class FaultSearch:
     async def _choose_candidates(self, runner: Trials) -> list[Candidate]:
         sampler = runner.sampler
         requests = []
-        for target in self._selected_targets(sampler):
+        targets = sampler.targets()
+        selected = _select(targets, self._options.only) if self._options.only else targets
+        self._note("Requests that --only leaves out", [target.name for target in targets if target not in selected])
+        for target in selected:
             sites = await self._find_sites(sampler, target)
-            if any(site.commits for site in sites) or any(sampler.measures(target)) or target.scenario.operation:
+            changes_something = any(site.commits for site in sites) or any(sampler.measures(target))
+            if changes_something or target.scenario.operation:
                 requests.append(RequestTrials(target, sites, self._plan, may_send_twice=runner.may_send_again(target)))
 
-        usual = default_plan(requests, self._plan.experiment.system, runner.client)
+        usual = default_plan(requests, runner.client)
         further = thorough_additions(requests, usual, self._options.max_occurrences)
         if self._options.is_thorough:
             return usual + further
         if further:
             self.notes.append(f"--thorough adds {len(further)} trials: each kind of fault at every message.")
         return usual
-
-    def _selected_targets(self, sampler: Sampler) -> list[Target]:
-        targets = sampler.targets()
-        selected = [] if self._options.only else targets
-        for text in self._options.only:
-            # A whole name selects only itself, although a longer one may contain it.
-            matches = [each for each in targets if text in (each.name, each.label)]
-            matches = matches or [each for each in targets if text.lower() in each.name.lower()]
-            if not matches:
-                names = join_names([target.name for target in targets])
-                raise BadInput(f'--only: no request has "{text}" in its name. Valid: {names}.')
-            selected += [target for target in matches if target not in selected]
-        self._note("Requests that --only leaves out", [target.name for target in targets if target not in selected])
-        return selected
 
     async def _find_sites(self, sampler: Sampler, target: Target) -> list[Site]:
         """Return the sites of a request, for each way in which it can end.
@@ -186,9 +188,9 @@ class FaultSearch:
             self._gaps += unreachable_writes(target, samples, sites.values(), sampler.client)
         return list(sites.values())
 
-    # What is not compared.
+    # Notes.
 
-    def _note_measures(self, runner: Trials) -> None:
+    def _note_what_is_not_compared(self, runner: Trials) -> None:
         sampler = runner.sampler
         requests = {candidate.request for candidate in self.candidates}
         tested = [target for target in sampler.targets() if target.name in requests]
@@ -216,3 +218,16 @@ class FaultSearch:
         if listed := sorted(names):
             more = f", and {len(listed) - MAX_NAMED} more" if len(listed) > MAX_NAMED else ""
             self.notes.append(f"{heading}: {', '.join(listed[:MAX_NAMED])}{more}.")
+
+
+def _select(targets: list[Target], names: Iterable[str]) -> list[Target]:
+    """Return what `--only` names. A whole name selects only itself, although a longer one may contain it."""
+    selected: list[Target] = []
+    for text in names:
+        matches = [each for each in targets if text in (each.name, each.label)]
+        matches = matches or [each for each in targets if text.lower() in each.name.lower()]
+        if not matches:
+            valid = join_names([target.name for target in targets])
+            raise BadInput(f'--only: no request has "{text}" in its name. Valid: {valid}.')
+        selected += [target for target in matches if target not in selected]
+    return selected
