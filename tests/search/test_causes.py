@@ -1,5 +1,8 @@
 """Trials that went wrong become one finding per cause, and `[expect.accept]` hides no more than it names."""
 
+from types import SimpleNamespace
+from unittest.mock import Mock
+
 import pytest
 
 from chaosctl.analysis.history.changes import Measure, differences
@@ -10,7 +13,7 @@ from chaosctl.faults.network.labelled import common_label, has_label
 from chaosctl.runner.trials.client import MessageKind
 from chaosctl.search.application.candidates import Candidate
 from chaosctl.search.application.causes import blame_resets_first, group_by_cause, suspect_of
-from chaosctl.search.application.findings import explained_by_late_work, unexplained_checks
+from chaosctl.search.application.findings import Examination, explained_by_late_work, unexplained_checks
 from chaosctl.search.application.sites import Site
 
 
@@ -79,6 +82,23 @@ def test_a_server_is_not_blamed_for_what_a_reset_at_the_same_message_loses_too()
 def test_a_suspect_that_does_not_happen_again_is_excused_only_by_work_that_was_seen_to_be_late(trials, late, explained):
     cleared = [suspect(*trial)._replace(position=position) for position, trial in enumerate(trials)]
     assert [each.position for each in explained_by_late_work(cleared, late)] == explained
+
+
+def test_late_work_is_listed_in_the_order_of_its_causes(monkeypatch):
+    suspects = [suspect("lost", f"table{number}")._replace(position=number) for number in range(10)]
+    causes = {each.cause for each in suspects}
+    confirmation = Mock(run=None, confirmed={}, cleared=causes, late=causes)
+    module = "chaosctl.search.application.findings"
+    monkeypatch.setattr(f"{module}.Confirmation", lambda *_: confirmation)
+    monkeypatch.setattr(f"{module}.trials_of", lambda _: [SimpleNamespace(ids=[])] * len(suspects))
+    monkeypatch.setattr(f"{module}.all_final_traces", lambda _: [])
+    application = Mock()
+    application.experiment.expect.accept = {}
+
+    examination = Examination(application, Mock(interrupted=False), progress=Mock())
+    examination.examine(suspects)
+
+    assert examination.late_work == suspects
 
 
 @pytest.mark.parametrize(

@@ -87,8 +87,9 @@ class Examination:
         incomplete_ids = {trace.id for trace in all_final_traces(recording) if trace.is_incomplete}
         cleared = [
             (cause, suspect)
-            for cause in confirmation.cleared - confirmation.confirmed.keys()
-            for suspect in groups[cause]
+            for cause, group in groups.items()
+            if cause in confirmation.cleared and cause not in confirmation.confirmed
+            for suspect in group
             if not self._is_proven(suspect) and incomplete_ids.isdisjoint(trials[suspect.position].ids)
         ]
         # The last reading of the effects shows that traced work has come. Of other work, the repetition must show it.
