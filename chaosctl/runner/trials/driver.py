@@ -6,7 +6,7 @@ Each has these steps:
 2. Let the fault wait for its trigger, a certain message, and send the target. After an error, the client waits for the
    end of the fault and tries again. In a race, the message is held while a second request runs
    (`injection.py`).
-3. Wait for the work, and compare the changes with those without a fault (`outcome.py`).
+3. Wait for the work (`work_wait.py`), and compare the changes with those without a fault (`outcome.py`).
 4. If the answers were the usual ones, let the scenario go on, so that its own assertions count.
 5. Send probes until every replica works again (`probes.py`). If that fails, `Recovery` restarts the programs.
 """
@@ -37,6 +37,7 @@ from chaosctl.runner.trials.outcome import Outcome
 from chaosctl.runner.trials.probes import Probes
 from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, Sampler, Setting
 from chaosctl.runner.trials.walk import Diverged, Target, Way
+from chaosctl.runner.trials.work_wait import WorkWait
 
 MAX_RECHECKS = 2
 """How often a wrong measure makes chaosctl take new samples, to see whether it is stable."""
@@ -169,7 +170,7 @@ class Trials:
         complete_ids = {trace.id for trace in self.application.traces if trace.outcome is not None}
         await self.watcher.begin()
         way = _way_of(fault)
-        outcome = Outcome(self.sampler, target, way, self.clock.now_ns(), complete_ids, known_ids, self.is_patient)
+        outcome = Outcome(self.sampler, target, way, self.clock.now_ns(), complete_ids, known_ids)
         injection = Injection(fault, self.schedule, outcome)
         trial.key = setting.requests[0].key
         if way == "once":
@@ -182,32 +183,33 @@ class Trials:
         if trial.missed or fault.extra_requests():  # A burst tests only the recovery.
             await outcome.read()
         else:
-            trial.symptom = await self._wait_for_work(outcome)
-            trial.was_late = outcome.was_late and not trial.symptom
+            work = WorkWait(outcome, is_patient=self.is_patient)
+            trial.symptom = await self._wait_for_work(work, outcome)
+            trial.was_late = work.was_late and not trial.symptom
         trial.messages = _recorded_ids(self.client.activity_since(outcome.since_ns))
         trial.remark = outcome.remark() or trial.remark
         return outcome
 
     # Judging.
 
-    async def _wait_for_work(self, outcome: Outcome) -> Symptom | None:
+    async def _wait_for_work(self, work: WorkWait, outcome: Outcome) -> Symptom | None:
         """Return the symptom of a trial, once its work has ended or has had its time."""
         recovery = self.recovery
         if self.is_patient:
             recovery.has_timed_out = False  # Each trial gets the whole examination.
-            unserved = await recovery.wait_or_restart(outcome.wait_for_work, recovery.work_timeout_ns)
+            unserved = await recovery.wait_or_restart(work.wait, recovery.work_timeout_ns)
             if unserved and unserved[0].is_required:
                 title = f"The work of {outcome.target.name} was stuck until restarted."
                 return Symptom(kind="stuck", title=title, details=[f"Until then, {unserved[0].error}."])
         else:
             # One bug often makes dozens of trials wait, and the whole time for each would only make a search slow.
             timeout_ns = 2 * self.client.wait_limit_ns if self._has_waited_in_vain else recovery.timeout_ns
-            self._has_waited_in_vain |= bool(await outcome.wait_for_work(timeout_ns))
+            self._has_waited_in_vain |= bool(await work.wait(timeout_ns))
         symptom = outcome.symptom()
-        if outcome.doubt:
+        if work.doubt:
             await self.sampler.backlog.reset()
-        if symptom and outcome.doubt:
-            return replace(symptom, doubt=f"It may be late: {outcome.doubt}. {LATE_ADVICE}")
+        if symptom and work.doubt:
+            return replace(symptom, doubt=f"It may be late: {work.doubt}. {LATE_ADVICE}")
         return symptom
 
     async def _recheck(self, outcome: Outcome, symptom: Symptom, fault: FaultTable) -> Symptom | None:

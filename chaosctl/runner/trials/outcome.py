@@ -1,4 +1,4 @@
-"""Waits for the work of a trial, and decides whether its outcome is also possible without the fault.
+"""Decides whether the outcome of a trial is also possible without the fault.
 
     trial       must end like
     fault       the request once. If the client has sent it again after an error, also like twice in a row.
@@ -8,12 +8,10 @@
 
 A request with `retries` or an idempotency key must always end like once. One that fails may also have changed nothing.
 
-Late is not lost. Missing work is waited for while there is a sign that it may still come: a queue or an outbox has
-grown, or a program polls the table in which it is unfinished. Without such a sign, it is lost after a silence.
+Each of these endings is a `Reference`. If the changes fit none, the differences from the closest make a `Symptom`.
 """
 
 import re
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -21,21 +19,13 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.changes import Changes, Difference, differences
 from chaosctl.analysis.history.effects import Trace
-from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.analysis.history.trials import Symptom, SymptomKind, symptom_in
-from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
-from chaosctl.analysis.verdict.machine import lost_to_delays_ns
 from chaosctl.runner.application.relay import Answer
-from chaosctl.runner.trials.samples import AFTERMATH_NS, Sampler
+from chaosctl.runner.trials.samples import Sampler
 from chaosctl.runner.trials.walk import Target, Way
-from chaosctl.services.traffic.labels import asked_label
-from chaosctl.support.units import to_ns
 
 RETRY_COLUMN = re.compile(r"attempt|retr(y|ies)|tries|error|fail", re.IGNORECASE)
 """A fault rightly changes what such a column says."""
-
-UNDECLARED_SETTLE_FACTOR = 3
-"""Without `[expect.pending]`, missing work gets this many times the `settle` time: a program may retry from memory."""
 
 PRECONDITION_FAILED = "412"
 
@@ -72,8 +62,7 @@ class Outcome:
     complete_ids: set[str]
     """The IDs that had all their effects before the trial."""
     known_ids: set[str]
-    is_patient: bool
-    """Whether to wait as long as a verdict needs. A search only looks for suspects."""
+    """All IDs from before the trial."""
     answers: list[Answer] = field(default_factory=list)
     changes: Changes = field(default_factory=dict)
     traces: list[Trace] = field(default_factory=list)
@@ -81,13 +70,16 @@ class Outcome:
     stopped_before: str = ""
     """The label of the first usual write that has not happened."""
     excused_tables: set[str] = field(default_factory=set)
-    doubt: str = ""
-    """Why missing work may still come."""
-    was_late: bool = False
-    """Whether work was missing after half of the silence for which a search waits."""
 
-    def __post_init__(self) -> None:
-        self._expect = self.sampler.application.experiment.expect
+    async def read(self) -> None:
+        """Read the changes and the effects."""
+        sampler = self.sampler
+        self.changes = await sampler.watcher.read()
+        await sampler.application.refresh()
+        damaged = [each for each in sampler.application.traces if each.is_incomplete and each.id in self.complete_ids]
+        self.traces = sampler.new_traces(self.known_ids) + damaged
+        missing = sampler.client.missing_since(self.since_ns, self.target.commits)
+        self.stopped_before = next((kind.label for kind in missing if kind.is_request), "")
 
     @property
     def is_sent_twice(self) -> bool:
@@ -166,115 +158,11 @@ class Outcome:
 
     def _without_allowed_duplicates(self, found: list[Difference]) -> list[Difference]:
         """Leave out the duplicates that an effect with `times = "at-least-once"` allows, and what comes with them."""
-        effects = self._expect.effects
+        effects = self.sampler.application.experiment.expect.effects
         surplus = [each.measure for each in found if each.is_surplus and each.measure.kind == "effect"]
         if surplus and all(effects[measure.subject].times == "at-least-once" for measure in surplus):
             return [each for each in found if not each.is_surplus and each.measure.kind != "values"]
         return found
-
-    # Waiting.
-
-    async def read(self) -> None:
-        """Read the changes and the effects."""
-        sampler = self.sampler
-        self.changes = await sampler.watcher.read()
-        await sampler.application.refresh()
-        damaged = [each for each in sampler.application.traces if each.is_incomplete and each.id in self.complete_ids]
-        self.traces = sampler.new_traces(self.known_ids) + damaged
-        missing = sampler.client.missing_since(self.since_ns, self.target.commits)
-        self.stopped_before = next((kind.label for kind in missing if asked_label(kind.label) == kind.label), "")
-
-    async def wait_for_work(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Read until the outcome is right or final. This is a `Wait`: it fails if work may still come at the end."""
-        sampler = self.sampler
-        clock = sampler.client.clock
-        start_ns = changed_ns = clock.now_ns()
-        while True:
-            earlier = self.changes, self.traces
-            await sampler.client.wait_for_quiet(sampler.quiet_ns(self.target))
-            backlog = await self._backlog()  # First: work that ends between two queries then shows up in one of them.
-            await self.read()
-            now_ns = clock.now_ns()
-            if (self.changes, self.traces) != earlier:
-                changed_ns = now_ns
-            symptom = self.symptom()
-            is_final = symptom is None or symptom.kind in ("doubled", "race")
-            self.was_late |= not is_final and now_ns - changed_ns >= self._search_patience_ns() // 2
-            self.doubt = sampler.watcher.error or ("" if is_final else self._why_work_may_come(backlog))
-            patience_ns = self._patience_ns(is_final=is_final, has_backlog=bool(backlog))
-            stalled_ns = lost_to_delays_ns(clock.stalls(), changed_ns, now_ns, MIN_DELAY_SHARE * patience_ns)
-            overtime_ns = min(stalled_ns, timeout_ns if self.is_patient else patience_ns)
-            is_over = now_ns - changed_ns >= patience_ns + overtime_ns
-            if not self.doubt and (is_over or (symptom is None and not backlog)):
-                break
-            if now_ns - start_ns >= max(timeout_ns, 0 if self.doubt else 2 * patience_ns):
-                break
-            await clock.sleep(AFTERMATH_NS // 2)
-        if backlog and not self.doubt:
-            # If all is right without that work, a search need not wait for these queues again.
-            await sampler.backlog.reset(logs=backlog if symptom is None and not self.is_patient else ())
-        return [UnservedOperation("The application", "a request completely", self.doubt)] if self.doubt else []
-
-    async def _backlog(self) -> dict[str, float]:
-        sampler = self.sampler
-        if not (self.target.is_async or self._expect.pending or self.way == "once"):
-            return {}
-        compared, unstable = sampler.measures(self.target)
-        usual_tables = {measure.subject for measure in compared | unstable}
-        grown_tables = {
-            measure.subject: float(count)
-            for measure, count in self.changes.items()
-            if measure.kind == "rows" and float(count) > 0 and measure.subject not in usual_tables
-        }
-        return await sampler.backlog.read(grown_tables)
-
-    def _patience_ns(self, *, is_final: bool, has_backlog: bool) -> int:
-        """Return for how long nothing must have changed before the outcome counts."""
-        sampler = self.sampler
-        expect = self._expect
-        settle_ns = sampler.application.settle_ns
-        if is_final and has_backlog:  # It may repeat something.
-            return sampler.application.timeout_ns if expect.pending else settle_ns
-        if is_final or not self.is_patient:
-            return self._search_patience_ns()
-        if expect.deadline:
-            return to_ns(expect.deadline)
-        return settle_ns if expect.pending or not self.target.is_async else UNDECLARED_SETTLE_FACTOR * settle_ns
-
-    def _search_patience_ns(self) -> int:
-        return self.sampler.patience_ns + AFTERMATH_NS if self.target.is_async else AFTERMATH_NS
-
-    def _why_work_may_come(self, backlog: dict[str, float]) -> str:
-        """Return the sign that missing work is only late, or "" if there is none."""
-        sampler = self.sampler
-        expect = self._expect
-        if expect.deadline and self.is_patient:
-            return ""
-        if backlog:
-            return "work is pending ({})".format(", ".join(f"{size:g} in {name}" for name, size in backlog.items()))
-        if expect.pending or not self.target.is_async:
-            return ""
-
-        databases = sampler.application.queries.services_that_answer("tables")  # A queue may have a table's name.
-        polls = [kind.label for kind in sampler.client.background_kinds if kind.dest in databases]
-        polled = {word for label in polls for word in re.findall(r"\w+", label)}
-        for difference in self.differences():
-            if difference.measure.kind in ("amount", "values") and difference.measure.subject in polled:
-                return f"a program polls {difference.measure.subject}"
-        return next((f"chaosctl cannot see what is pending in {name}" for name in self._opaque_services()), "")
-
-    def _opaque_services(self) -> Iterator[str]:
-        """Yield the services to which the request hands work, and whose queues cannot be read.
-
-        A program that uses a database or a broker is taken to keep its work there.
-        """
-        client = self.sampler.client
-        queries = self.sampler.application.queries
-        readable = {*queries.services_that_answer("tables"), *queries.services_that_answer("backlog")}
-        readable |= {caller for caller, callee in client.links if callee in readable}
-        for _, dest, label in self.target.commits:
-            if asked_label(label) == label and dest not in readable and not client.system.services[dest].stub:
-                yield dest
 
     # The result.
 
