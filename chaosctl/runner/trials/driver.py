@@ -35,8 +35,9 @@ from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.injection import Injection
 from chaosctl.runner.trials.outcome import Outcome
 from chaosctl.runner.trials.probes import Probes
-from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, Sampler, Setting
+from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, Sampler, WaitingCopies
 from chaosctl.runner.trials.walk import Diverged, Target, Way
+from chaosctl.runner.trials.warm_up import WarmUp
 from chaosctl.runner.trials.work_wait import WorkWait
 
 MAX_RECHECKS = 2
@@ -78,7 +79,7 @@ class Trials:
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             self.sampler = Sampler(self.application, self.watcher, self.client, nursery)
-            await self.sampler.warm_up()
+            await WarmUp(self.sampler).run()
             await (self.search(self) if self.search else self._run_file())
 
     async def _run_file(self) -> None:
@@ -120,10 +121,10 @@ class Trials:
         known_ids = await self.sampler.known_ids()
         try:
             await self._require_samples(target, way)
-            async with self.sampler.setting(target, way) as setting:
-                outcome = await self._send_into_fault(target, fault, setting, trial)
+            async with self.sampler.copies_at(target, way) as copies:
+                outcome = await self._send_into_fault(target, fault, copies, trial)
                 is_unusual = trial.missed or trial.symptom or fault.extra_requests()
-                scenario_error = None if is_unusual else await self._go_on(outcome, setting)
+                scenario_error = None if is_unusual else await self._go_on(outcome, copies)
         except Diverged as error:
             trial.missed = str(error)
             await self._recover(target)
@@ -162,7 +163,7 @@ class Trials:
     # The request and its fault.
 
     async def _send_into_fault(
-        self, target: Target, fault: FaultTable, setting: Setting, trial: TrialRecord
+        self, target: Target, fault: FaultTable, copies: WaitingCopies, trial: TrialRecord
     ) -> Outcome:
         """Send the requests, wait for their work, and write to `trial` what has come of it."""
         await self.client.wait_for_quiet()
@@ -172,11 +173,11 @@ class Trials:
         way = _way_of(fault)
         outcome = Outcome(self.sampler, target, way, self.clock.now_ns(), complete_ids, known_ids)
         injection = Injection(fault, self.schedule, outcome)
-        trial.key = setting.requests[0].key
+        trial.key = copies.requests[0].key
         if way == "once":
-            trial.remark = await injection.send(setting.requests[0], may_retry=self.may_send_again(target))
+            trial.remark = await injection.send(copies.requests[0], may_retry=self.may_send_again(target))
         else:
-            trial.second_messages = _recorded_ids(await injection.race(setting.requests))
+            trial.second_messages = _recorded_ids(await injection.race(copies.requests))
         trial.answers = [answer.status for answer in outcome.answers]
         if not injection.has_begun:
             trial.missed = injection.planned.why_not_started
@@ -238,14 +239,14 @@ class Trials:
             self._restart_changes[str(crash.target)] = await self.watcher.read()
         return self._restart_changes.get(str(crash.target), {})
 
-    async def _go_on(self, outcome: Outcome, setting: Setting) -> list[str] | None:
+    async def _go_on(self, outcome: Outcome, copies: WaitingCopies) -> list[str] | None:
         """Let the scenario go on if its answers are possible without a fault. Return its last output if it fails."""
         may_pass = self._passes_scenario.get((outcome.target, outcome.way), True)
         if not (outcome.has_usual_answers and may_pass):
             return None
-        for request, answer in zip(setting.requests, outcome.answers, strict=True):
+        for request, answer in zip(copies.requests, outcome.answers, strict=True):
             request.respond(answer.response)
-        return await setting.finish()
+        return await copies.finish()
 
     async def _is_scenario_right(self, target: Target, way: Way) -> bool:
         """Return whether the scenario passes with the same requests and no fault. It may not expect a second one."""

@@ -63,8 +63,8 @@ class Probes:
         """Send a target to each replica, from a new copy each time. Raises Diverged at the first failure."""
         await self._sampler.require(target, "once")
         for replica in range(len(self._client.replicas_for(target.scenario.operation))):
-            async with self._sampler.setting(target, "once", work_timeout_ns=work_timeout_ns) as setting:
-                (walk,), (request,) = setting.walks, setting.requests
+            async with self._sampler.copies_at(target, "once", work_timeout_ns=work_timeout_ns) as copies:
+                (walk,), (request,) = copies.walks, copies.requests
                 answer = await walk.pass_on(request, target, replica, work_timeout_ns=work_timeout_ns)
             if answer.status != target.status:
                 why = f"{target.name} got {answer.status} from {answer.row.node}"

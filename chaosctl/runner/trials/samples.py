@@ -1,13 +1,11 @@
 """Learns what each request does without a fault. The application itself thus gives the right answer for every trial.
 
-The *warm-up* runs each scenario once to fill pools and caches, and watches the idle application. It then runs each
-three more times, and takes a *sample* of every request: its answer, its changes and its messages. Samples of a request
-followed by a second one are taken when a trial first needs them.
+A *sample* is what a request did: its answer, its changes and its messages. `warm_up.py` takes the first ones. Those of
+a request followed by a second one are taken when a trial first needs them.
 
 Only what is the same in all samples is compared. What the idle application changes, such as a heartbeat, is not.
 """
 
-from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Iterable
 from contextlib import ExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, field
@@ -18,14 +16,13 @@ import trio
 
 from chaosctl.analysis.history.changes import Measure
 from chaosctl.analysis.history.effects import Trace
-from chaosctl.faults.network.labelled import LabelledMessage, common_label
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.changes import ChangeWatcher
 from chaosctl.runner.application.queries import Backlog
 from chaosctl.runner.application.scenario import Request
-from chaosctl.runner.trials.client import QUIET_NS, MessageKind, TrialClient
+from chaosctl.runner.trials.client import QUIET_NS, TrialClient
 from chaosctl.runner.trials.walk import Diverged, Sample, Scenario, Target, Walk, Way
-from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS
 
 SAMPLE_COUNT = 3
@@ -36,11 +33,6 @@ MAX_OUTCOME_ATTEMPTS = 30
 If one request in five has that outcome, 30 requests find it with a probability of 99.9 %.
 """
 
-IDLE_NS = 2200 * NS_PER_MS
-"""How long the idle application is watched: two rounds of a poll that runs once a second."""
-
-MAX_IDLE_WATCHES = 4
-
 MIN_PATIENCE_NS = 500 * NS_PER_MS
 
 AFTERMATH_NS = 200 * NS_PER_MS
@@ -50,7 +42,7 @@ PAUSE_FACTOR = 1.5
 """A silence counts as the end of the work if it is this much longer than any that was seen during work."""
 
 
-class Setting(NamedTuple):
+class WaitingCopies(NamedTuple):
     """New copies of a scenario, each with the requests of the target's step, of which nothing has been sent."""
 
     walks: list[Walk]
@@ -107,7 +99,7 @@ class Sampler:
         return Walk(scenario, workload, self.client, self.nursery, hang_ns=self.application.timeout_ns)
 
     @asynccontextmanager
-    async def setting(self, target: Target, way: Way, *, work_timeout_ns: int = 0) -> AsyncIterator[Setting]:
+    async def copies_at(self, target: Target, way: Way, *, work_timeout_ns: int = 0) -> AsyncIterator[WaitingCopies]:
         """Bring new copies up to a target, and end them afterwards. Raises Diverged."""
         with ExitStack() as stack:
             walks = []
@@ -116,133 +108,9 @@ class Sampler:
                 await walk.go_to(target, work_timeout_ns=work_timeout_ns)
                 walks.append(walk)
             requests = [walk.requests[racer.position] for walk in walks for racer in target.racers(way)]
-            yield Setting(walks, requests * 2 if way == "twice" else requests)
+            yield WaitingCopies(walks, requests * 2 if way == "twice" else requests)
 
-    # The warm-up.
-
-    async def warm_up(self) -> None:
-        """Learn the steps of each scenario, and take their samples. Raises RunError if a scenario is not usable."""
-        since_ns = self._clock.now_ns()
-        for scenario in self.scenarios:
-            await self._run_whole(scenario, is_first=True)
-        await self._watch_idle(since_ns)
-        await self.backlog.reset()
-        for _ in range(SAMPLE_COUNT):
-            for scenario in self.scenarios:
-                await self._run_whole(scenario, is_first=False)
-        await self.backlog.learn_logs()
-
-        for scenario in self.scenarios:
-            _name_targets(scenario.targets())
-            for step in scenario.steps:
-                _choose_racers(step)
-
-    async def _run_whole(self, scenario: Scenario, *, is_first: bool) -> None:
-        """Run a scenario to its end. The first run finds its steps, and the others take samples."""
-        steps: list[list[Target]] = []
-        with closing(self.start_walk(scenario)) as walk:
-            try:
-                while requests := await walk.next_step():
-                    steps.append(await self._pass_step(walk, scenario, len(steps), requests))
-            except Diverged as error:
-                assert walk.copy, "only a command can hang"
-                raise walk.copy.hang_error(str(error)) from None
-            _require_usable(walk, steps, scenario.steps, is_first=is_first)
-        if is_first:
-            scenario.steps = steps
-
-    async def _pass_step(self, walk: Walk, scenario: Scenario, number: int, requests: list[Request]) -> list[Target]:
-        """Send the requests of a step, and return them as targets. Take samples if the first run had the same step."""
-        found = [Target(scenario, each.name, number, at, each.is_idempotent) for at, each in enumerate(requests)]
-        known = scenario.step(number)
-        if _match_labels(known, found):
-            for target, request in zip(known, requests, strict=True):
-                await self._sample_in_passing(target, request)
-        else:
-            for request in requests:
-                await walk.pass_on(request, None)
-        return found
-
-    async def _sample_in_passing(self, target: Target, request: Request) -> None:
-        """Take one more usual sample, and update what the samples say about the target's work."""
-        target.usual.append(await self._send_in_turn(target, [request], is_usual=True))
-        self.client.learn_labels(target.usual[0].messages, target.usual[-1].messages)
-        commits = [self._commits_in(each) for each in target.usual]
-        target.commits = [kind for kind in commits[0] if all(kind in others for others in commits)]
-        target.work = [kind for kind in target.commits if self._is_visible(kind)]
-        target.is_async = any(self._works_in_background(target, sample) for sample in target.usual)
-        if len(target.usual) > 1:  # One sample may have met a stall.
-            self.client.raise_wait_limit(min(self._duration_ns(target, sample) for sample in target.usual))
-
-    def _is_visible(self, kind: MessageKind) -> bool:
-        """Return whether a commit may change something that trials compare, and not only a queue or a cache."""
-        if self.application.experiment.expect.effects:
-            return True
-        queues = self.application.queries.services_that_answer("backlog")
-        return kind.source not in queues and kind.dest not in queues
-
-    def _duration_ns(self, target: Target, sample: Sample) -> int:
-        """Return the time from a request to its answer, or to the end of its work."""
-        work_ns = [message.time_ns for message in sample.messages if self.client.kind_of(message) in target.work]
-        return max([sample.answers[0].row.time, *work_ns]) - sample.messages[0].time_ns
-
-    async def _watch_idle(self, work_since_ns: int) -> None:
-        """Wait until the work of the first runs has ended, and learn what the application does by itself."""
-        services = self.client.system.services.values()
-        has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
-        idle_ns = max(IDLE_NS, self.application.settle_ns if has_worker else 0)  # A task may be silent for that long.
-        await self._clock.sleep(MIN_PATIENCE_NS)
-        earlier_measures: set[Measure] | None = None
-        for _ in range(MAX_IDLE_WATCHES):
-            await self.watcher.begin()
-            since_ns = self._clock.now_ns()
-            await self._clock.sleep(idle_ns)
-            measures = set(await self.watcher.read())
-            idle_messages = self.client.messages_since(since_ns)
-            has_work = any(message.ids and message.commits for message in idle_messages)
-            if (not measures and not has_work) or measures == earlier_measures:
-                break
-            earlier_measures = measures
-        if self.watcher.error:
-            raise RunError(self.watcher.error)
-
-        self.background_measures = measures
-        self.client.background_kinds = set(map(self.client.kind_of, idle_messages))
-        longest_pause_ns = max(self._work_pause_ns(work_since_ns), self._poll_pause_ns(idle_messages))
-        self.patience_ns = max(MIN_PATIENCE_NS, round(PAUSE_FACTOR * longest_pause_ns))
-
-    def _work_pause_ns(self, since_ns: int) -> int:
-        """Return the longest silence in the work that went on after the last answer to a client."""
-        activity = self.client.activity_since(since_ns)
-        answered_ns = max(message.time_ns for message in activity if not message.connection)  # Clients have none.
-        late_work_ns = [message.time_ns for message in activity if message.time_ns > answered_ns]
-        return max((end - start for start, end in pairwise([answered_ns, *late_work_ns])), default=0)
-
-    def _poll_pause_ns(self, idle_messages: list[LabelledMessage]) -> int:
-        """Return the interval of the slowest poll, up to `IDLE_NS`. One that was seen only once counts as that slow."""
-        polls: defaultdict[MessageKind, list[LabelledMessage]] = defaultdict(list)
-        for message in idle_messages:
-            polls[self.client.kind_of(message)].append(message)
-        return min(IDLE_NS, max((_longest_pause_ns(poll) or IDLE_NS for poll in polls.values()), default=0))
-
-    def _commits_in(self, sample: Sample) -> list[MessageKind]:
-        commits = [message for message in self.client.without_background(sample.messages) if message.commits]
-        return list(dict.fromkeys(map(self.client.kind_of, commits)))
-
-    def _works_in_background(self, target: Target, sample: Sample) -> bool:
-        """Return whether some work comes after the answer, or from a program that nobody has called."""
-        client = self.client
-        activity = [(message, client.kind_of(message)) for message in client.without_background(sample.messages)]
-        called = {
-            kind.dest for message, kind in activity if not message.is_answer and not client.is_server(kind.source)
-        }
-        for message, kind in activity:
-            caller = kind.dest if message.is_answer else kind.source
-            if kind in target.work and (message.time_ns > sample.answers[0].row.time or caller not in called):
-                return True
-        return False
-
-    # Samples on demand.
+    # Taking samples.
 
     async def require(self, target: Target, way: Way) -> list[Sample]:
         """Return the samples of a way, and take those that are missing. Raises Diverged."""
@@ -254,8 +122,8 @@ class Sampler:
     async def take(self, target: Target, way: Way) -> Sample:
         """Take one more sample. Raises Diverged."""
         for _ in range(SAMPLE_COUNT):  # An error may come from a dead connection that an earlier fault left in a pool.
-            async with self.setting(target, way) as setting:
-                sample = await self._send_in_turn(target, setting.requests, is_usual=False)
+            async with self.copies_at(target, way) as copies:
+                sample = await self.send_in_turn(target, copies.requests)
             if not any(answer.is_error for answer in sample.answers):
                 break
         target.samples.setdefault(way, []).append(sample)
@@ -263,9 +131,9 @@ class Sampler:
 
     async def passes_scenario(self, target: Target, way: Way) -> bool:
         """Return whether the scenario passes if its requests come in this way, one after the other."""
-        async with self.setting(target, way) as setting:
-            await self._send_in_turn(target, setting.requests, is_usual=False)
-            return await setting.finish() is None
+        async with self.copies_at(target, way) as copies:
+            await self.send_in_turn(target, copies.requests)
+            return await copies.finish() is None
 
     async def sample_outcomes(self, target: Target) -> dict[str, list[Sample]]:
         """Return samples by outcome, if an operation has several. A rare outcome gets fewer than `SAMPLE_COUNT`."""
@@ -278,7 +146,7 @@ class Sampler:
                 by_outcome[sample.outcome].append(sample)
         return by_outcome
 
-    async def _send_in_turn(self, target: Target, requests: list[Request], *, is_usual: bool) -> Sample:
+    async def send_in_turn(self, target: Target, requests: list[Request], *, is_warm_up: bool = False) -> Sample:
         """Send requests one after the other, to one replica after the other, and wait for the work of each."""
         await self.client.wait_for_quiet()
         known_ids = await self.known_ids()
@@ -289,12 +157,12 @@ class Sampler:
             sent_ns = self._clock.now_ns()
             answers.append(await self.client.send(request, replica))
             request.respond(answers[-1].response)
-            if is_usual and target.usual:  # An earlier sample has shown what to wait for.
+            if is_warm_up and target.warm_up_samples:  # An earlier sample has shown what to wait for.
                 await self.client.wait_for_messages(sent_ns, target.work)
                 await self.client.wait_for_quiet(self.quiet_ns(target))
             else:
-                is_patient = is_usual or any(racer.is_async for racer in target.racers("together"))
-                await self.client.wait_for_quiet(self.patience_ns if is_patient else QUIET_NS)
+                may_work_late = is_warm_up or any(racer.is_async for racer in target.racers("together"))
+                await self.client.wait_for_quiet(self.patience_ns if may_work_late else QUIET_NS)
             await self._wait_for_declared_work(known_ids)
 
         changes = await self.watcher.read()
@@ -333,8 +201,8 @@ class Sampler:
         """Return the silence after which the work of a target is over, once all its usual writes have happened."""
         if not target.is_async:
             return QUIET_NS
-        activities = (self.client.without_background(sample.messages) for sample in target.usual)
-        return max(AFTERMATH_NS, round(PAUSE_FACTOR * max(map(_longest_pause_ns, activities))))
+        activities = (self.client.without_background(sample.messages) for sample in target.warm_up_samples)
+        return max(AFTERMATH_NS, round(PAUSE_FACTOR * max(map(longest_pause_ns, activities))))
 
     def measures(self, target: Target) -> Measures:
         """Return what a target and its partner change."""
@@ -355,48 +223,5 @@ def _varies(measure: Measure, samples: list[Sample]) -> bool:
     return len({sample.changes.get(measure) for sample in samples}) > 1
 
 
-def _longest_pause_ns(messages: Iterable[LabelledMessage]) -> int:
+def longest_pause_ns(messages: Iterable[LabelledMessage]) -> int:
     return max((later.time_ns - earlier.time_ns for earlier, later in pairwise(messages)), default=0)
-
-
-def _name_targets(targets: list[Target]) -> None:
-    label_counts: Counter[str] = Counter()
-    for target in targets:
-        label_counts[target.label] += 1
-        number = label_counts[target.label]
-        target.name = target.label if number == 1 else f"{target.label} #{number}"
-
-
-def _choose_racers(step: list[Target]) -> None:
-    """Choose the two requests of a step that race: the last that succeeds and the first that does not, if any."""
-    successes = [target.usual_answer.is_success for target in step]
-    position = max(0, successes.index(False) - 1) if False in successes else 0
-    first = step[position]
-    first.samples["once"] = list(first.usual)
-    if len(step) > 1:
-        first.partner = second = step[position + 1]
-        second.partner = first
-        first.is_async = second.is_async = first.is_async or second.is_async
-
-
-def _match_labels(known: list[Target], found: list[Target]) -> bool:
-    """Return whether two runs have the same step. Words that differ between them become `*` in the known labels."""
-    labels = [common_label(old.label, new.label) for old, new in zip(known, found, strict=False)]
-    if len(known) != len(found) or None in labels:
-        return False
-    for target, label in zip(known, labels, strict=True):
-        target.label = label or target.label
-    return True
-
-
-def _require_usable(walk: Walk, steps: list[list[Target]], known_steps: list[list[Target]], *, is_first: bool) -> None:
-    """Raise RunError unless a scenario that has ended has passed, and has sent the same steps as before."""
-    if walk.copy is None:
-        return
-    walk.copy.require_passed(is_first=is_first)
-    if not steps:
-        advice = "It must send POST, PUT, PATCH or DELETE to $BASE_URL, which is {url} in its arguments"
-        raise walk.copy.error("sends no request that writes", advice)
-    if not is_first and (len(steps) != len(known_steps) or not all(map(_match_labels, known_steps, steps))):
-        advice = "Only GET requests may vary. Create shared data in `setup`"
-        raise walk.copy.error("sends other requests when it runs again", advice)

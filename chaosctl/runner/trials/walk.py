@@ -54,10 +54,10 @@ class Target:
     """The label, with a number if an earlier request has it too: `POST /orders/* #2`."""
     partner: "Target | None" = None
     """The request that races with it, if the scenario sends several together."""
-    usual: list[Sample] = field(default_factory=list)
+    warm_up_samples: list[Sample] = field(default_factory=list)
     """Its samples from whole runs of the scenario."""
     samples: dict[Way, list[Sample]] = field(default_factory=dict)
-    """In these it comes first. For most targets, those of "once" are the `usual` ones."""
+    """In these it comes first. For most targets, those of "once" begin with the `warm_up_samples`."""
     commits: list[MessageKind] = field(default_factory=list)
     """The lasting changes that it usually asks for or gets confirmed, in their order."""
     work: list[MessageKind] = field(default_factory=list)
@@ -73,7 +73,7 @@ class Target:
     @property
     def usual_answer(self) -> Answer:
         """Its answer in a whole run of the scenario. Unlike for `status`, a partner may have come before it."""
-        return self.usual[-1].answers[0]
+        return self.warm_up_samples[-1].answers[0]
 
     def racers(self, way: Way) -> list["Target"]:
         """Return the different targets that are sent in this way."""
