@@ -107,7 +107,7 @@ class Conductor:
         # A script lists the exact operations of the history, so the runner must not add probes to it.
         if not self.plan.experiment.workload.script:
             recovery = self.deployment.recovery
-            await recovery.wait(recovery.wait_for_reads)
+            await recovery.wait_until_recovered(recovery.wait_for_reads)
         if self.clock.now_ns() > start_ns:
             self.grace_end_ns = self.clock.now_ns()
 

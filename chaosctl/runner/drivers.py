@@ -17,9 +17,10 @@ from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recording.clock import POLL_NS, RunClock
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.recovery import PARALLEL_PROBES, Recovery
+from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns

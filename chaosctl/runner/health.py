@@ -11,7 +11,7 @@ crashed, n2 serves writes and n1 rejects them. That system has recovered, althou
 A route may work for most keys, and hang for one, as when the lock of that key is never released. So each key whose
 last operation failed on a route must work there again too, if it has ever worked.
 
-`recovery.py` sends probes on the routes that have yet to show their recovery.
+`prober.py` sends probes on the routes that have yet to show their recovery.
 """
 
 from collections import defaultdict

@@ -1,12 +1,11 @@
 """Waits for a system to serve again after a fault, and records the waits that were slow or failed.
 
 Usually the workload has already shown that the system recovered (see `health.py`), and there is no wait. Otherwise
-clients send probes, with exponential backoff. A *route* is one kind of operation at one node. Each *round* sends a
-probe on every route that has not shown its recovery yet, and waits for the outcomes.
+clients send probes (`prober.py`).
 
-One rule applies to every wait, between steps, after trials and at the end (`wait_or_restart`):
+One rule applies to every wait, between steps, after trials and at the end (`find_outage`):
 
-    |-- recovery_timeout --|-- as long as the last wait --| restart |-- the last wait --|
+    |-- recovery_timeout --|-- up to 10 s more --| restart |-- the same time again --|
 
 Work that has not come by the timeout may only be late, because a queue can retry it after minutes. So chaosctl restarts
 the programs of an application. If that brings the work, and an equal wait without a restart did not, a program was
@@ -15,8 +14,7 @@ the programs of an application. If that brings the work, and an equal wait witho
 Once a wait has timed out, later ones get no time at all. So a broken system costs one timeout, and not one for each.
 """
 
-import math
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain, cycle
@@ -30,33 +28,18 @@ from chaosctl.analysis.history.event_types.runner import (
     RecoveredLate,
     UnservedOperation,
 )
-from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.health import MIN_ANSWERS, Health, Route
+from chaosctl.runner.prober import PARALLEL_PROBES, Prober, backoff
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.clients import Clients
-from chaosctl.runner.workloads.workload import Invocation, Outcome, Workload
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.runner.workloads.workload import Invocation, Workload
+from chaosctl.support.units import NS_PER_S
 
-MAX_DRAWS = 100
-"""The workload chooses its operations at random. To get one of a certain kind, we draw at most this many."""
+Wait = Callable[[int], Awaitable[list[UnservedOperation]]]
+"""Takes a timeout in ns, and returns the operations that still fail after it. It may be called again to wait longer."""
 
-PARALLEL_ROUNDS = 2
-"""The first rounds probe all routes at once. After this many, every second round sends a single probe.
-
-Concurrent writes may deadlock or abort each other in every round, even in a healthy system. A single write cannot.
-"""
-
-OTHER_PROBE_SHARE = 0.25
-"""While an operation is always refused, this share of its probes is replaced by an operation of any kind.
-
-The refused operation may depend on another one: a release needs an acquire, and a cas needs a recent read.
-"""
-
-MIN_PAUSE_NS = 10 * NS_PER_MS
-MAX_PAUSE_NS = 250 * NS_PER_MS
-"""The bounds of the backoff between two rounds."""
 
 PERMANENT_ERRORS = frozenset({"not-supported", "malformed"})
 """Retrying does not help against these."""
@@ -70,9 +53,6 @@ SHED_AFTER_NS = 3 * NS_PER_S
 The node then gets only probes. Under the full load, an overloaded node might never catch up, and would look broken.
 """
 
-PARALLEL_PROBES = 4
-"""Probes that are sent at the same moment. More would overflow Python's listen queue, which holds 5."""
-
 MIN_REPORTED_WAIT_NS = NS_PER_S
 """A recovery that takes less is not worth a remark in the report."""
 
@@ -81,9 +61,6 @@ MAX_WAIT_AFTER_RESTART_NS = 10 * NS_PER_S
 
 MIN_LOOP_EXITS = 3
 """Exits since the last fault that make a crash loop. One or two are normal while a server comes back."""
-
-Wait = Callable[[int], Awaitable[list[UnservedOperation]]]
-"""Takes a timeout in ns, and returns the operations that still fail after it. It may be called again to wait longer."""
 
 
 @dataclass
@@ -115,21 +92,21 @@ class Recovery:
 
     # How long to wait, and what to record.
 
-    async def wait(self, wait: Wait, timeout_ns: int | None = None) -> bool:
+    async def wait_until_recovered(self, wait: Wait, timeout_ns: int | None = None) -> bool:
         """Call `wait`, and return whether the system recovered. Give up for good at a timeout, or a lost node."""
         if self.has_timed_out or self.members.has_lost_node:
             await wait(0)  # It may send the final reads, which go out once even now.
             return False
 
         since_ns = self.clock.now_ns()
-        if await self.wait_or_restart(wait, timeout_ns or self.timeout_ns):
+        if await self.find_outage(wait, timeout_ns or self.timeout_ns):
             return False
         waited_ns = self.clock.now_ns() - since_ns
         if waited_ns >= MIN_REPORTED_WAIT_NS:
             self.journal.event(RecoveredLate, waited_ns=waited_ns)
         return not self.members.has_lost_node
 
-    async def wait_or_restart(self, wait: Wait, timeout_ns: int) -> list[UnservedOperation]:
+    async def find_outage(self, wait: Wait, timeout_ns: int) -> list[UnservedOperation]:
         """Call `wait`. If it times out, restart the programs, and return what had failed until then.
 
         Only the first outage is examined and recorded, because it decides the verdict.
@@ -185,9 +162,10 @@ class Recovery:
             return is_overdue and self.health.is_failing(operation, node)
 
         self.clients.shed_filter = should_shed
-        has_recovered = await self.wait(self._wait_under_load)
-        for wait in self.after_each_fault:
-            has_recovered = has_recovered and await self.wait(partial(wait, fault_end_ns), self.work_timeout_ns)
+        has_recovered = await self.wait_until_recovered(self._wait_under_load)
+        for wait_for_work in self.after_each_fault:
+            wait = partial(wait_for_work, fault_end_ns)
+            has_recovered = has_recovered and await self.wait_until_recovered(wait, self.work_timeout_ns)
         self.workload.is_holding = False
         self.clients.shed_filter = None
         return has_recovered
@@ -197,7 +175,7 @@ class Recovery:
         await self.clients.finish_earlier_operations()
         await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
         if self.members.has_lost_node:
-            return []  # A node has exited for good. `wait` sees that too, and returns False.
+            return []  # A node has exited for good. `wait_until_recovered` sees that too, and returns False.
 
         deadline_ns = self.clock.now_ns() + timeout_ns
         if unserved := await self._under_load.probe_routes(self._silent_routes, timeout_ns):
@@ -262,7 +240,7 @@ class Recovery:
         Each answer starts the timeout again, so a slow system with much data can finish.
         """
         pending = self.workload.final()
-        pauses = _backoff()
+        pauses = backoff()
         deadline_ns = self.clock.now_ns() + timeout_ns
         while pending:
             answers_before = self.clients.tally.final_answers
@@ -271,7 +249,7 @@ class Recovery:
             pending = self.clients.final_reads.unanswered
             if self.clients.tally.final_answers > answers_before:
                 deadline_ns = self.clock.now_ns() + timeout_ns
-                pauses = _backoff()
+                pauses = backoff()
             elif self.clock.now_ns() >= deadline_ns or all(self._fails_permanently(read) for read in pending):
                 break
 
@@ -295,85 +273,3 @@ class Recovery:
 
     def _fails_permanently(self, read: Invocation) -> bool:
         return self.health.routes[self._route_of(read)].error_name in PERMANENT_ERRORS
-
-
-@dataclass
-class Prober:
-    """Sends rounds of probes. `finish_round` takes the pause of the backoff, and then waits for the outcomes."""
-
-    health: Health
-    clients: Clients
-    workload: Workload
-    clock: RunClock
-    random: Random
-    finish_round: Callable[[int], Awaitable[None]]
-
-    async def probe_routes(
-        self, find_pending: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool = True
-    ) -> list[UnservedOperation]:
-        """Send rounds of probes until no route is pending or the time is over. Return how the rest fail."""
-        deadline_ns = self.clock.now_ns() + timeout_ns
-        pauses = _backoff()
-        is_solo_round = chain([False] * PARALLEL_ROUNDS, cycle([True, False]))
-
-        self.health.is_probing = True
-        pending = find_pending()
-        while pending and self.clock.now_ns() < deadline_ns:
-            # If the leader has changed, only a probe through another node can find the new one.
-            routes = list(dict.fromkeys([*pending, *self.health.routes_to_new_leader(pending)]))
-            self.random.shuffle(routes)
-            if may_write and next(is_solo_round):
-                routes = routes[:1]
-            for route in routes:
-                self._send_probe(route, may_write=may_write)
-            await self.finish_round(next(pauses))
-            pending = find_pending()
-        self.health.is_probing = False
-        return self.health.describe_failures(pending)
-
-    async def probe_keys(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Probe the keys whose last operation failed, until they work. Each that does starts the timeout again."""
-        pauses = _backoff()
-        fewest = math.inf
-        self.health.is_probing = True
-        while keys := self.health.failing_keys():
-            if len(keys) < fewest:
-                fewest = len(keys)
-                pauses = _backoff()
-                deadline_ns = self.clock.now_ns() + timeout_ns
-            if self.clock.now_ns() >= deadline_ns:
-                break
-            for route, key in keys[:PARALLEL_PROBES]:
-                if probe := self.workload.probe_key(route.kind, key):
-                    self.clients.send_probe(probe, route.node)
-                else:
-                    self.health.give_up_key(route, key)
-            await self.finish_round(next(pauses))
-        self.health.is_probing = False
-        return [self.health.describe_failing_key(route, key) for route, key in keys]
-
-    def _send_probe(self, route: Route, *, may_write: bool) -> None:
-        """Draw operations from the workload until one fits the route, and send it. See also `OTHER_PROBE_SHARE`."""
-        if may_write and self.health.must_succeed_again(route) and self.random.random() < OTHER_PROBE_SHARE:
-            draws = 1  # Take the first operation, whatever its kind.
-        else:
-            draws = MAX_DRAWS
-            # Count the round as missed in advance. `Health` resets the count when it sees an outcome on this route.
-            self.health.routes[route].missed_rounds += 1
-        for draw in range(1, draws + 1):
-            probe = self.workload.next(0, self.random)
-            if probe is None:
-                return
-            is_on_route = Route(probe.node or route.node, self.workload.kind_of(probe)) == route
-            if is_on_route or (may_write and draw == draws):  # The last draw is sent whatever its kind.
-                self.clients.send_probe(probe, route.node)
-                return
-            # The workload expects an outcome for each operation that it produces, so tell it that this one failed.
-            self.workload.observe(probe, Outcome("fail", error=[NOT_SENT]))
-
-
-def _backoff() -> Iterator[int]:
-    pause_ns = MIN_PAUSE_NS
-    while True:
-        yield pause_ns
-        pause_ns = min(2 * pause_ns, MAX_PAUSE_NS)

@@ -124,7 +124,7 @@ class Deployment:
     async def read_finally(self) -> None:
         """Let the system settle, then send the last operations of the history."""
         await self.parts.clock.sleep(self.settle_ns())
-        await self.recovery.wait(self.recovery.read_finally)
+        await self.recovery.wait_until_recovered(self.recovery.read_finally)
 
     def settle_ns(self) -> int:
         """Return how long the system is left in silence before the final reads."""
@@ -132,7 +132,7 @@ class Deployment:
 
     async def wait_for_writes(self) -> None:
         """Wait until all operations succeed again. The history is closed by now."""
-        await self.recovery.wait(self.recovery.wait_for_all)
+        await self.recovery.wait_until_recovered(self.recovery.wait_for_all)
 
 
 Deploy = Callable[[Parts], Deployment]

@@ -105,7 +105,7 @@ class OwnRequestsDeployment(ServiceDeployment):
     async def read_finally(self) -> None:
         """Read the effects with the file's queries, in place of the workload's final reads."""
         if self.application.contracts:
-            await self.recovery.wait_or_restart(self.application.wait_until_finished, self.last_work_timeout_ns())
+            await self.recovery.find_outage(self.application.wait_until_finished, self.last_work_timeout_ns())
             self.application.record_last_reading()
 
     def last_work_timeout_ns(self) -> int:

@@ -198,7 +198,7 @@ class Trials:
         recovery = self.recovery
         if self.is_patient:
             recovery.has_timed_out = False  # Each trial gets the whole examination.
-            unserved = await recovery.wait_or_restart(work.wait, recovery.work_timeout_ns)
+            unserved = await recovery.find_outage(work.wait, recovery.work_timeout_ns)
             if unserved and unserved[0].is_required:
                 title = f"The work of {outcome.target.name} was stuck until restarted."
                 return Symptom(kind="stuck", title=title, details=[f"Until then, {unserved[0].error}."])
@@ -297,7 +297,7 @@ class Trials:
         is_hasty = recovery.has_timed_out and not self.is_patient
         recovery.has_timed_out = is_hasty
         timeout_ns = 2 * self.client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
-        unserved = await recovery.wait_or_restart(probe, timeout_ns)
+        unserved = await recovery.find_outage(probe, timeout_ns)
         if not unserved:
             return None
         self.is_broken = bool(await probes.wait(recovery.work_timeout_ns))

@@ -1,0 +1,125 @@
+"""Sends *probes*, extra operations that test whether a system serves again.
+
+A *route* is one kind of operation at one node. Each *round* sends a probe on every route that has not shown its
+recovery yet (`health.py`), and waits for the outcomes. The pause between rounds grows exponentially.
+"""
+
+import math
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass
+from itertools import chain, cycle
+from random import Random
+
+from chaosctl.analysis.history.event_types.runner import (
+    UnservedOperation,
+)
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.runner.health import Health, Route
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Outcome, Workload
+from chaosctl.support.units import NS_PER_MS
+
+PARALLEL_PROBES = 4
+"""Probes that are sent at the same moment. More would overflow Python's listen queue, which holds 5."""
+
+MAX_DRAWS = 100
+"""The workload chooses its operations at random. To get one of a certain kind, we draw at most this many."""
+
+PARALLEL_ROUNDS = 2
+"""The first rounds probe all routes at once. After this many, every second round sends a single probe.
+
+Concurrent writes may deadlock or abort each other in every round, even in a healthy system. A single write cannot.
+"""
+
+OTHER_PROBE_SHARE = 0.25
+"""While an operation is always refused, this share of its probes is replaced by an operation of any kind.
+
+The refused operation may depend on another one: a release needs an acquire, and a cas needs a recent read.
+"""
+
+MIN_PAUSE_NS = 10 * NS_PER_MS
+MAX_PAUSE_NS = 250 * NS_PER_MS
+"""The bounds of the backoff between two rounds."""
+
+
+@dataclass
+class Prober:
+    """Sends rounds of probes. `finish_round` takes the pause of the backoff, and then waits for the outcomes."""
+
+    health: Health
+    clients: Clients
+    workload: Workload
+    clock: RunClock
+    random: Random
+    finish_round: Callable[[int], Awaitable[None]]
+
+    async def probe_routes(
+        self, find_pending: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool = True
+    ) -> list[UnservedOperation]:
+        """Send rounds of probes until no route is pending or the time is over. Return how the rest fail."""
+        deadline_ns = self.clock.now_ns() + timeout_ns
+        pauses = backoff()
+        is_solo_round = chain([False] * PARALLEL_ROUNDS, cycle([True, False]))
+
+        self.health.is_probing = True
+        pending = find_pending()
+        while pending and self.clock.now_ns() < deadline_ns:
+            # If the leader has changed, only a probe through another node can find the new one.
+            routes = list(dict.fromkeys([*pending, *self.health.routes_to_new_leader(pending)]))
+            self.random.shuffle(routes)
+            if may_write and next(is_solo_round):
+                routes = routes[:1]
+            for route in routes:
+                self._send_probe(route, may_write=may_write)
+            await self.finish_round(next(pauses))
+            pending = find_pending()
+        self.health.is_probing = False
+        return self.health.describe_failures(pending)
+
+    async def probe_keys(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Probe the keys whose last operation failed, until they work. Each that does starts the timeout again."""
+        pauses = backoff()
+        fewest = math.inf
+        self.health.is_probing = True
+        while keys := self.health.failing_keys():
+            if len(keys) < fewest:
+                fewest = len(keys)
+                pauses = backoff()
+                deadline_ns = self.clock.now_ns() + timeout_ns
+            if self.clock.now_ns() >= deadline_ns:
+                break
+            for route, key in keys[:PARALLEL_PROBES]:
+                if probe := self.workload.probe_key(route.kind, key):
+                    self.clients.send_probe(probe, route.node)
+                else:
+                    self.health.give_up_key(route, key)
+            await self.finish_round(next(pauses))
+        self.health.is_probing = False
+        return [self.health.describe_failing_key(route, key) for route, key in keys]
+
+    def _send_probe(self, route: Route, *, may_write: bool) -> None:
+        """Draw operations from the workload until one fits the route, and send it. See also `OTHER_PROBE_SHARE`."""
+        if may_write and self.health.must_succeed_again(route) and self.random.random() < OTHER_PROBE_SHARE:
+            draws = 1  # Take the first operation, whatever its kind.
+        else:
+            draws = MAX_DRAWS
+            # Count the round as missed in advance. `Health` resets the count when it sees an outcome on this route.
+            self.health.routes[route].missed_rounds += 1
+        for draw in range(1, draws + 1):
+            probe = self.workload.next(0, self.random)
+            if probe is None:
+                return
+            is_on_route = Route(probe.node or route.node, self.workload.kind_of(probe)) == route
+            if is_on_route or (may_write and draw == draws):  # The last draw is sent whatever its kind.
+                self.clients.send_probe(probe, route.node)
+                return
+            # The workload expects an outcome for each operation that it produces, so tell it that this one failed.
+            self.workload.observe(probe, Outcome("fail", error=[NOT_SENT]))
+
+
+def backoff() -> Iterator[int]:
+    pause_ns = MIN_PAUSE_NS
+    while True:
+        yield pause_ns
+        pause_ns = min(2 * pause_ns, MAX_PAUSE_NS)
