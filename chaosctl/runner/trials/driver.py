@@ -9,6 +9,9 @@ Each has these steps:
 3. Wait for the work (`work_wait.py`), and compare the changes with those without a fault (`outcome.py`).
 4. If the answers were the usual ones, let the scenario go on, so that its own assertions count.
 5. Send probes until every replica works again (`probes.py`). If that fails, `Recovery` restarts the programs.
+
+The trials come from the file, or from a *search* (`explore`). A search first runs many trials with short waits, only to
+find suspects. All other trials are *patient*: they wait as long as a verdict needs.
 """
 
 from collections import Counter
@@ -20,7 +23,7 @@ import trio
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.changes import Changes, Measure
-from chaosctl.analysis.history.event_types.runner import NotTried, UnservedOperation
+from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.analysis.history.trials import Symptom, TrialEnded, TrialRecord
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.suggestions import unknown_name_text
@@ -34,7 +37,7 @@ from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.injection import Injection
 from chaosctl.runner.trials.outcome import Outcome
-from chaosctl.runner.trials.probes import Probes
+from chaosctl.runner.trials.probes import LATE_ADVICE, Probes, hits_server, needs_probes
 from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, Sampler, WaitingCopies
 from chaosctl.runner.trials.walk import Diverged, Target, Way
 from chaosctl.runner.trials.warm_up import WarmUp
@@ -44,8 +47,6 @@ MAX_RECHECKS = 2
 """How often a wrong measure makes chaosctl take new samples, to see whether it is stable."""
 
 MAX_RECORDED_MESSAGES = 2000
-
-LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
 
 
 @dataclass
@@ -60,7 +61,7 @@ class Trials:
     search: "Search | None"
     """Chooses the trials. Without one, those of the file are run."""
     is_patient: bool = True
-    """Whether missing work gets all the time that a verdict needs. A search clears this while it looks for suspects."""
+    """A search clears this while it looks for suspects."""
     is_broken: bool = False
     """Whether even a restart did not repair the application, so that no further trial can run."""
     say: Callable[[str], None] = lambda _text: None
@@ -123,27 +124,33 @@ class Trials:
             await self._require_samples(target, way)
             async with self.sampler.copies_at(target, way) as copies:
                 outcome = await self._send_into_fault(target, fault, copies, trial)
-                is_unusual = trial.missed or trial.symptom or fault.extra_requests()
-                scenario_error = None if is_unusual else await self._go_on(outcome, copies)
+                seems_right = not (trial.missed or trial.symptom or _is_burst(fault))
+                failed_output = await self._go_on(outcome, copies) if seems_right else None
         except Diverged as error:
             trial.missed = str(error)
             await self._recover(target)
             return trial
 
-        must_probe = not trial.missed and self._needs_probe(outcome, fault)
-        if must_probe and (stuck := await self._recover(target, fault)):
+        if not trial.missed and needs_probes(outcome, fault) and (stuck := await self._recover(target, fault)):
             trial.symptom = stuck
-        elif trial.symptom and trial.symptom.kind != "stuck":
+        elif trial.symptom:
             trial.symptom = await self._recheck(outcome, trial.symptom, fault)
-        elif scenario_error is not None and await self._is_scenario_right(target, way):
+        elif failed_output is not None and await self._is_scenario_right(target, way):
             title = f"{target.name} had its usual answer and changes, but the scenario then failed."
-            trial.symptom = Symptom(kind="scenario fails", title=title, details=scenario_error[-3:])
+            trial.symptom = Symptom(kind="scenario fails", title=title, details=failed_output[-3:])
 
         await self.application.refresh()
         trial.ids = list(dict.fromkeys(each.id for each in (*outcome.traces, *self.sampler.new_traces(known_ids))))
-        if trial.symptom or outcome.is_sent_twice or fault.extra_requests():
+        if trial.symptom or outcome.is_sent_twice or _is_burst(fault):
             self.application.judged_ids.update(trial.ids)
         return trial
+
+    async def _recover(self, target: Target, fault: FaultTable | None = None) -> Symptom | None:
+        """Wait until the application works again. Return the symptom if it takes a restart, or even that fails."""
+        probes = Probes(self.sampler, target, fault, self.say, is_patient=self.is_patient)
+        symptom = await probes.find_outage(self.recovery)
+        self.is_broken |= probes.is_broken
+        return symptom
 
     async def _require_samples(self, target: Target, way: Way) -> None:
         """Take the samples with which the outcome will be compared. Raises Diverged."""
@@ -181,7 +188,7 @@ class Trials:
         trial.answers = [answer.status for answer in outcome.answers]
         if not injection.has_begun:
             trial.missed = injection.planned.why_not_started
-        if trial.missed or fault.extra_requests():  # A burst tests only the recovery.
+        if trial.missed or _is_burst(fault):
             await outcome.read()
         else:
             work = WorkWait(outcome, is_patient=self.is_patient)
@@ -215,6 +222,8 @@ class Trials:
 
     async def _recheck(self, outcome: Outcome, symptom: Symptom, fault: FaultTable) -> Symptom | None:
         """Take new samples, and return the symptom if they agree with the old ones in what is wrong."""
+        if symptom.kind == "stuck":  # Samples say nothing about that.
+            return symptom
         target = outcome.target
         measures = [difference.measure for difference in outcome.differences()]
         if any(self._rechecks[target, measure] < MAX_RECHECKS for measure in measures):
@@ -229,7 +238,7 @@ class Trials:
 
     async def _changes_of_restart(self, crash: FaultTable) -> Changes:
         """Return what the same crash changes without a request. Many programs write something when they start."""
-        if str(crash.target) not in self._restart_changes and not self._crashes_server(crash):
+        if str(crash.target) not in self._restart_changes and not hits_server(crash, self.client.system):
             await self.client.wait_for_quiet()
             await self.watcher.begin()
             self.schedule.add(crash.model_copy(update={"when": None, "name": f"crash of {crash.target}, idle"}))
@@ -258,60 +267,6 @@ class Trials:
             self._passes_scenario[target, way] = all(results)
         return self._passes_scenario[target, way]
 
-    # Between two trials.
-
-    def _needs_probe(self, outcome: Outcome, fault: FaultTable) -> bool:
-        """Return whether a trial may have left a program stuck, and has not shown the opposite."""
-        if outcome.way != "once":
-            return any(answer.is_error for answer in outcome.answers)
-        has_retry_worked = len(outcome.answers) > 1 and outcome.answers[-1].is_success
-        programs = [node for node in self.client.system.node_names() if node not in self.client.system.servers()]
-        first_replica = self.client.replicas_for(outcome.target.scenario.operation)[0]
-        is_alone = programs == [first_replica] and not outcome.target.is_async
-        return not (has_retry_worked and is_alone) or self._crashes_server(fault)
-
-    def _crashes_server(self, fault: FaultTable | None) -> bool:
-        return fault is not None and any(
-            fault.target == name and table.kind for name, table in self.client.system.services.items()
-        )
-
-    async def _recover(self, target: Target, fault: FaultTable | None = None) -> Symptom | None:
-        """Wait until the application works again. If it does not, restart it, and return that as a symptom."""
-        # A crash of a server concerns every program, also those that only later steps need.
-        last_targets = {each.scenario: each for each in self.sampler.targets()}
-        if not self._crashes_server(fault):
-            last_targets[target.scenario] = target
-        probes = Probes(self.sampler, list(last_targets.values()), may_sell_out=not self.is_patient)
-        has_said = False
-
-        async def probe(timeout_ns: int) -> list[UnservedOperation]:
-            nonlocal has_said
-            unserved = await probes.wait(timeout_ns)
-            if unserved and not has_said:
-                has_said = True
-                self.say("The application has not recovered yet. If it does not, chaosctl restarts its programs.")
-            return unserved
-
-        recovery = self.recovery
-        # One bug often causes dozens of outages. In a search, only the first gets all the time.
-        is_hasty = recovery.has_timed_out and not self.is_patient
-        recovery.has_timed_out = is_hasty
-        timeout_ns = 2 * self.client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
-        unserved = await recovery.find_outage(probe, timeout_ns)
-        if not unserved:
-            return None
-        self.is_broken = bool(await probes.wait(recovery.work_timeout_ns))
-        await probes.let_backlog_drain()
-        failure = unserved[0]
-        is_proven = failure.is_required and not is_hasty
-        ending = "did not recover" if self.is_broken else "was stuck until restarted"
-        return Symptom(
-            kind="stuck",
-            title=f"The application {ending}.",
-            details=[f"{failure.node} did not serve {failure.kind}: {failure.error}."],
-            doubt="" if is_proven else f"It may have sold out, or its work may be late. {LATE_ADVICE}",
-        )
-
 
 Search = Callable[[Trials], Awaitable[None]]
 """Chooses and runs trials after the warm-up."""
@@ -319,6 +274,11 @@ Search = Callable[[Trials], Awaitable[None]]
 
 def _way_of(fault: FaultTable) -> Way:
     return fault.race if isinstance(fault, Delay) and fault.race else "once"
+
+
+def _is_burst(fault: FaultTable) -> bool:
+    """Return whether a fault takes several requests. It then tests only the recovery, and not what they change."""
+    return fault.extra_requests() > 0
 
 
 def _recorded_ids(messages: list[LabelledMessage]) -> list[int]:
