@@ -19,7 +19,7 @@ from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.runner.application.relay import Relay
 from chaosctl.runner.drivers import Driver
-from chaosctl.runner.preflight import ApplicationPreflight, Preflight
+from chaosctl.runner.preflight import try_application
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
 from chaosctl.runner.trials.client import TrialClient
@@ -64,8 +64,8 @@ class OwnRequestsDeployment(ServiceDeployment):
         async with trio.open_nursery() as self._nursery:
             await super().carry_traffic(runtime)
 
-    def make_preflight(self) -> Preflight:
-        return ApplicationPreflight(self.application, self.traffic, self.parts.clients)
+    async def preflight(self) -> None:
+        await try_application(self.application, self.traffic, self.parts.clients)
 
     async def prepare_load(self) -> None:
         """Add the scenario to the workload, and choose the rate if the file has none."""

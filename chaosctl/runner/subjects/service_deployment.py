@@ -12,7 +12,7 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.drivers import Driver, Steps
-from chaosctl.runner.preflight import Preflight, WorkloadPreflight
+from chaosctl.runner.preflight import WorkloadPreflight
 from chaosctl.runner.subjects.deployment import Deployment, Parts
 from chaosctl.runner.trials.driver import Search
 from chaosctl.services.adapter.instructions import once_node
@@ -82,13 +82,9 @@ class ServiceDeployment(Deployment):
         return super().can_go_on() and not self.parts.members.start_failures
 
     async def preflight(self) -> None:
-        await self.make_preflight().run()
-
-    def make_preflight(self) -> Preflight:
-        """Return the preflight that knows where the results of operations are."""
         parts = self.parts
         random = random_stream(parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
-        return WorkloadPreflight(parts.experiment.system, parts.workload, parts.clients, random)
+        await WorkloadPreflight(parts.experiment.system, parts.workload, parts.clients, random).run()
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
         """Return `Steps` for a stepwise file."""
