@@ -21,12 +21,11 @@ from chaosctl.runner.cluster.commands import Commands
 from chaosctl.runner.cluster.listener import NodeListener
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
-from chaosctl.runner.drivers import Driver
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recording.lateness import Lateness
-from chaosctl.runner.subjects.deployment import Deployment
+from chaosctl.runner.subjects.deployment import Deployment, Driver
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.script import Script
 from chaosctl.support import progress

@@ -1,7 +1,7 @@
 """A subject during one run: how it starts, how it is tried before the faults, and how its data is read at the end."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.experiment.model import Experiment
@@ -11,7 +11,6 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.runner.cluster.backends import Backends
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
-from chaosctl.runner.drivers import Driver, Timed
 from chaosctl.runner.health import Health
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
@@ -47,6 +46,27 @@ class Parts(NamedTuple):
     backends: Backends
     router: Router
     clients: Clients
+
+
+class Driver(Protocol):
+    """Takes a run through its faults. It adds them to the `Schedule`, which begins and ends each one.
+
+    The next fault waits for the clock (`Timed`), for the recovery from the last one (`Steps`), or for its trial
+    (`Trials`).
+    """
+
+    async def run(self) -> None:
+        """Return when the time for faults is over. Called at time 0, when the workload has begun."""
+
+
+class Timed(NamedTuple):
+    """Only waits, because the schedule has all faults from the start: each comes at its time or its trigger."""
+
+    clock: RunClock
+    end_ns: int
+
+    async def run(self) -> None:
+        await self.clock.sleep_until(self.end_ns)
 
 
 class Deployment:

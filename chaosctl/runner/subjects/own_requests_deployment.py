@@ -18,9 +18,8 @@ from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.runner.application.relay import Relay
-from chaosctl.runner.drivers import Driver
 from chaosctl.runner.preflight import try_application
-from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.runner.subjects.deployment import Driver, Parts
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.driver import Search, Trials

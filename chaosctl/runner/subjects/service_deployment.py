@@ -11,9 +11,9 @@ from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
-from chaosctl.runner.drivers import Driver, Steps
 from chaosctl.runner.preflight import WorkloadPreflight
-from chaosctl.runner.subjects.deployment import Deployment, Parts
+from chaosctl.runner.steps import Steps
+from chaosctl.runner.subjects.deployment import Deployment, Driver, Parts
 from chaosctl.runner.trials.driver import Search
 from chaosctl.services.adapter.instructions import once_node
 from chaosctl.services.linux.carrier import Carrier, Run

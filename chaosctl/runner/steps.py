@@ -1,11 +1,22 @@
-"""What decides when each fault comes: the clock (`Timed`), or the recovery from the last fault (`Steps`).
+"""Runs the faults of a `stepwise` experiment one at a time, while the workload goes on.
 
-The third driver, for a search, is `Trials` in `trials/`.
+The system must recover from each fault before the next one starts. Otherwise a later restart could hide an outage.
+Each step has four parts:
+
+1. **Race.** Clients send conflicting operations at the same moment. Then the run waits for the time of the fault.
+2. **Hold.** Clients keep back the operations in `Workload.held_back`, such as dequeue and release. So a queue has a
+   backlog and a lock has an owner when the fault comes.
+3. **Fault.** The fault begins and ends.
+4. **Recovery.** Wait until the nodes answer, read the data back, end the hold, and wait until everything works.
+
+The workload keeps its rate until all nodes serve, so a slow recovery counts against availability.
+
+A fault's `at` does not count the time of earlier recoveries. If the first recovery takes 3 s, a second fault with
+`at = "5s"` begins at 8 s. A file that lists no faults gets the *default plan*, chaosctl's own sequence of faults.
 """
 
 from collections.abc import Sequence
 from itertools import cycle
-from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -44,40 +55,8 @@ It keeps its last faults, which crash all nodes. An application skips none, beca
 """
 
 
-class Driver(Protocol):
-    """Takes a run through its faults. It adds them to the `Schedule`, which begins and ends each one."""
-
-    async def run(self) -> None:
-        """Return when the time for faults is over. Called at time 0, when the workload has begun."""
-
-
-class Timed(NamedTuple):
-    """Only waits, because the schedule has all faults from the start: each comes at its time or its trigger."""
-
-    clock: RunClock
-    end_ns: int
-
-    async def run(self) -> None:
-        await self.clock.sleep_until(self.end_ns)
-
-
 class Steps(msgspec.Struct):
-    """Runs the faults of a `stepwise` experiment one at a time, while the workload goes on.
-
-    The system must recover from each fault before the next one starts. Otherwise a later restart could hide an outage.
-    Each step has four parts:
-
-    1. **Race.** Clients send conflicting operations at the same moment. Then the run waits for the time of the fault.
-    2. **Hold.** Clients keep back the operations in `Workload.held_back`, such as dequeue and release. So a queue has a
-       backlog and a lock has an owner when the fault comes.
-    3. **Fault.** The fault begins and ends.
-    4. **Recovery.** Wait until the nodes answer, read the data back, end the hold, and wait until everything works.
-
-    The workload keeps its rate until all nodes serve, so a slow recovery counts against availability.
-
-    A fault's `at` does not count the time of earlier recoveries. If the first recovery takes 3 s, a second fault with
-    `at = "5s"` begins at 8 s. A file that lists no faults gets the *default plan*, chaosctl's own sequence of faults.
-    """
+    """The `Driver` of a `stepwise` experiment."""
 
     experiment: Experiment
     workload: Workload
@@ -120,29 +99,7 @@ class Steps(msgspec.Struct):
                 return
         await self._race_then_wait(to_ns(experiment.duration) - planned_ns)
 
-    def _recognize_default_plan(self, names: list[str]) -> bool:
-        """Return whether these are the faults of the default plan. If so, record those that it has left out.
-
-        Loading has written that plan into the experiment as ordinary faults, so we can only make it again and compare.
-        """
-        plan = default_plan(self.experiment)
-        if names != [fault["name"] for fault in plan.faults]:
-            return False
-        for name, why in plan.left_out.items():
-            self._record_not_tried(name, why)
-        return True
-
-    def _replace_useless_power_cut(self, name: str, fault: FaultTable) -> FaultTable:
-        """Return the fault, or a plain crash in place of a power cut that cannot lose any data."""
-        if not isinstance(fault, Crash) or fault.disk != POWER_CUT:
-            return fault
-        if self.why_no_power_cut:
-            self._record_not_tried(name, self.why_no_power_cut)
-        elif not self._has_stored_data():
-            self._record_not_tried(name, "no node has stored anything in {data}")
-        else:
-            return fault
-        return fault.model_copy(update={"name": "crash-again", "disk": "keep"})
+    # One step.
 
     async def _run_step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
@@ -169,13 +126,13 @@ class Steps(msgspec.Struct):
             await self.clock.wait_while(lambda: not planned.occurrence_count, timeout_ns=self.recovery.timeout_ns)
             self.schedule.withdraw(planned)
         if isinstance(fault, Pause):
-            await self._line_up_fresh_requests(fault)
-        await self._feed(planned)
+            await self._spare_paused_nodes(fault)
+        await self._send_during_fault(planned)
         await self.clock.wait_while(self.schedule.is_busy)
         workload.set_data_aside()  # Later writes must not overwrite all the data that this fault may have damaged.
 
-    async def _line_up_fresh_requests(self, pause: Pause) -> None:
-        """Let a paused node find requests whose clients still wait when it resumes, and few others.
+    async def _spare_paused_nodes(self, pause: Pause) -> None:
+        """Send paused nodes hardly any load, until the last client timeout before they resume.
 
         An old leader serves only until it hears of the new one. It would spend that moment on requests that have timed
         out long ago, and whose wrong answers nobody sees.
@@ -187,7 +144,7 @@ class Steps(msgspec.Struct):
         await self.clock.sleep_until(resume_ns - to_ns(self.experiment.workload.timeout))
         self.clients.shed_filter = None
 
-    async def _feed(self, planned: PlannedFault) -> None:
+    async def _send_during_fault(self, planned: PlannedFault) -> None:
         """Send the extra requests that a fault needs, such as a burst of resets, for as long as it is active."""
         round_count = planned.fault.extra_requests() * len(self.workload.nodes) // PARALLEL_PROBES
         # Copies of a scenario start rarely, so a short fault could fall between two.
@@ -204,6 +161,8 @@ class Steps(msgspec.Struct):
         workload = self.workload
         self._send_probes(workload.last_writes(PARALLEL_PROBES, self.recovery.random), workload.nodes)
         await self.clock.wait_while(lambda: self.clients.pending_probes > PARALLEL_PROBES // 2, poll_ns=POLL_NS // 10)
+
+    # Between two steps.
 
     async def _race_then_wait(self, length_ns: int) -> None:
         """Spend the time between two faults: first send conflicting operations again and again, then wait.
@@ -239,6 +198,33 @@ class Steps(msgspec.Struct):
     def _send_probes(self, operations: Sequence[Invocation], nodes: Sequence[str]) -> None:
         for operation, node in zip(operations, cycle(nodes)):
             self.clients.send_probe(operation, node)
+
+    # Faults that are not tried.
+
+    def _recognize_default_plan(self, names: list[str]) -> bool:
+        """Return whether these are the faults of the default plan. If so, record those that it has left out.
+
+        Loading has written that plan into the experiment as ordinary faults, so we can only make it again and compare.
+        """
+        plan = default_plan(self.experiment)
+        if names != [fault["name"] for fault in plan.faults]:
+            return False
+        for name, why in plan.left_out.items():
+            self._record_not_tried(name, why)
+        return True
+
+    def _replace_useless_power_cut(self, name: str, fault: FaultTable) -> FaultTable:
+        """Return the fault, or a plain crash in place of a power cut that cannot lose any data."""
+        if not isinstance(fault, Crash) or fault.disk != POWER_CUT:
+            return fault
+        if self.why_no_power_cut:
+            self._record_not_tried(name, self.why_no_power_cut)
+        elif not self._has_stored_data():
+            self._record_not_tried(name, "no node has stored anything in {data}")
+        else:
+            return fault
+        # The crash needs a name of its own, because the report lists the power cut as not tried.
+        return fault.model_copy(update={"name": "crash-again", "disk": "keep"})
 
     def _has_stored_data(self) -> bool:
         """Return whether some node has written a file."""
