@@ -33,6 +33,8 @@ MAX_REFUSALS = 5
 MAX_MISSED_ROUNDS = 10
 """A route is given up if the workload produced no operation for it in this many rounds of probing."""
 
+ANY_NODE = "*"
+
 NO_REPLY_ERRORS = frozenset({"net-timeout", "connection-refused", "connection-broken"})
 """Failures in which the node sent nothing back. With any other error, the node is up and has rejected the operation."""
 
@@ -80,13 +82,6 @@ class Successes(msgspec.Struct):
     last_refusal: Operation | None = None
 
 
-class KindState(msgspec.Struct):
-    """Which nodes served one kind of operation before the first fault."""
-
-    last_serving_node: str | None = None
-    was_served_by_two_at_once: bool = False
-
-
 class Health:
     """The state of every route. Pass `every_node_serves` if no node may leave an operation to its leader."""
 
@@ -100,8 +95,10 @@ class Health:
         self._every_node_serves = every_node_serves
         self._answered_keys: set[tuple[str, Key]] = set()  # With the kind of operation.
         self._key_failures: dict[tuple[Route, Key], Operation] = {}  # The oldest first.
-        self._successes: defaultdict[Route | str, Successes] = defaultdict(Successes)  # See `_successes_of`.
-        self._kinds: defaultdict[str, KindState] = defaultdict(KindState)
+        self._successes: defaultdict[Route, Successes] = defaultdict(Successes)
+        # By kind of operation, from before the first fault:
+        self._last_serving_node: dict[str, str] = {}
+        self._served_by_two_at_once: set[str] = set()
 
     # What happens during the run.
 
@@ -156,15 +153,6 @@ class Health:
         """Return the nodes that have answered since the last fault."""
         return sorted({route.node for route, state in self.routes.items() if state.answer_count})
 
-    def routes_to_new_leader(self, routes: list[Route]) -> list[Route]:
-        """Return the routes through which a new leader might serve the kinds that fail on these routes."""
-        if self._every_node_serves:
-            return []
-        failing_routes = [route for route in routes if self.routes[route].failure or self.must_succeed_again(route)]
-        kinds = dict.fromkeys(route.kind for route in failing_routes)
-        candidates = (Route(node, kind) for kind in kinds for node in self._workload.nodes)
-        return [route for route in candidates if not self.routes[route].answer_count]
-
     def must_succeed_again(self, route: Route) -> bool:
         """Return whether a route's operation used to succeed, but not since the last fault or many refusals."""
         successes = self._successes_of(route)
@@ -178,15 +166,6 @@ class Health:
             return True
         was_ever_served = any(peer.has_served for peer in self._states_by_node(route.kind).values())
         return was_ever_served and not self._leader_instead_of(route)
-
-    def leader_to_ask(self, route: Route) -> str | None:
-        """Return the leader to ask in place of this route's node, or None.
-
-        There is one only if the system is known to have followers: some node never served this kind before the faults.
-        """
-        peers = self._states_by_node(route.kind).values()
-        has_followers = any(peer.failed_before_faults and not peer.served_before_faults for peer in peers)
-        return self._leader_instead_of(route) if has_followers and not self._every_node_serves else None
 
     def describe_failures(self, routes: list[Route]) -> list[UnservedOperation]:
         """Return how these routes fail, without those on which nothing was seen to fail."""
@@ -209,7 +188,7 @@ class Health:
         return UnservedOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
 
     def _successes_of(self, route: Route) -> Successes:
-        return self._successes[route if self._every_node_serves else route.kind]
+        return self._successes[route if self._every_node_serves else Route(ANY_NODE, route.kind)]
 
     def _needs_probes(self, route: Route) -> bool:
         state = self.routes[route]
@@ -224,19 +203,6 @@ class Health:
         return has_always_failed and state.error_name not in NO_REPLY_ERRORS and not self._every_node_serves
 
     # Counting outcomes.
-
-    def _record_baseline(self, route: Route, outcome: Operation) -> None:
-        """Learn from an outcome before the first fault which nodes serve its kind."""
-        state = self.routes[route]
-        if not outcome.is_answer:
-            state.failed_before_faults = True
-            return
-        # Answers from n1, then n2, then n1 again show that both serve. After a change of leader, n1 would have stopped.
-        kind_state = self._kinds[route.kind]
-        if state.answer_count and kind_state.last_serving_node != route.node:
-            kind_state.was_served_by_two_at_once = True
-        kind_state.last_serving_node = route.node
-        state.served_before_faults = True
 
     def _track_keys(self, route: Route, invocation: Invocation, outcome: Operation) -> None:
         for key in self._workload.keys_of(invocation):
@@ -274,6 +240,24 @@ class Health:
 
     # Inferring leaders.
 
+    def routes_to_new_leader(self, routes: list[Route]) -> list[Route]:
+        """Return the routes through which a new leader might serve the kinds that fail on these routes."""
+        if self._every_node_serves:
+            return []
+        failing_routes = [route for route in routes if self.routes[route].failure or self.must_succeed_again(route)]
+        kinds = dict.fromkeys(route.kind for route in failing_routes)
+        candidates = (Route(node, kind) for kind in kinds for node in self._workload.nodes)
+        return [route for route in candidates if not self.routes[route].answer_count]
+
+    def leader_to_ask(self, route: Route) -> str | None:
+        """Return the leader to ask in place of this route's node, or None.
+
+        There is one only if the system is known to have followers: some node never served this kind before the faults.
+        """
+        peers = self._states_by_node(route.kind).values()
+        has_followers = any(peer.failed_before_faults and not peer.served_before_faults for peer in peers)
+        return self._leader_instead_of(route) if has_followers and not self._every_node_serves else None
+
     def _leader_instead_of(self, route: Route) -> str | None:
         """Return the one node that serves what this node rejects, unless several nodes used to serve it."""
         peers = self._states_by_node(route.kind)
@@ -284,13 +268,25 @@ class Health:
 
     def _is_leaderless(self, kind: str) -> bool:
         """Return whether several nodes served this kind before any fault, other than as successive leaders."""
-        if self._kinds[kind].was_served_by_two_at_once:
+        if kind in self._served_by_two_at_once:
             return True
         peers = self._states_by_node(kind).values()
         # If the leader had changed, some node would have failed an operation while it was a follower.
         serving_node_count = sum(peer.served_before_faults for peer in peers)
         has_any_failed = any(peer.failed_before_faults for peer in peers)
         return serving_node_count > 1 and not has_any_failed
+
+    def _record_baseline(self, route: Route, outcome: Operation) -> None:
+        """Learn from an outcome before the first fault which nodes serve its kind."""
+        state = self.routes[route]
+        if not outcome.is_answer:
+            state.failed_before_faults = True
+            return
+        # Answers from n1, then n2, then n1 again show that both serve. After a change of leader, n1 would have stopped.
+        if state.answer_count and self._last_serving_node.get(route.kind) != route.node:
+            self._served_by_two_at_once.add(route.kind)
+        self._last_serving_node[route.kind] = route.node
+        state.served_before_faults = True
 
     def _states_by_node(self, kind: str) -> dict[str, RouteState]:
         return {route.node: state for route, state in self.routes.items() if route.kind == kind}
