@@ -1,11 +1,11 @@
 """A scenario under load: each time that the workload chooses the operation `SCENARIO`, a new copy of it runs.
 
-Metrics count the requests of the copies. Every copy counts with the same ones, which the warm-up has learned. Those
-that it did not send because it failed early count as failed, and further ones, such as retries and polls, are probes.
-Otherwise an outage would cost one request per copy, and a copy that polls for lost work would improve availability.
-A status 4xx counts as served only if the warm-up has seen it: many applications answer 401 when their database is down.
+A copy sends several requests that depend on each other, such as "create a cart, fill it, pay". So:
 
-Recovery looks at whole copies: after a fault, new ones must pass again at each replica. A copy stays with its replica.
+- Recovery looks at whole copies: after a fault, a new one must pass at each replica. A copy stays with its replica.
+- Metrics count each copy with the same requests, which the warm-up has learned. If it gives up after "create a cart",
+  the other two count as failed too. Further requests, such as retries and polls, are probes and do not count.
+  Otherwise an outage would cost one request per copy, and a copy that polls for lost work would improve availability.
 """
 
 from collections import Counter
@@ -18,7 +18,7 @@ import trio
 from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned
 from chaosctl.analysis.history.records import Operation
 from chaosctl.experiment.model import WorkloadTable
-from chaosctl.runner.application.relay import Relay
+from chaosctl.runner.application.relay import Relay, is_from_scenario
 from chaosctl.runner.application.scenario import MAX_REQUESTS, Copy, Request
 from chaosctl.runner.health import Health
 from chaosctl.runner.recording.clock import RunClock
@@ -40,8 +40,8 @@ POLL_NS = 5 * NS_PER_MS
 
 
 @dataclass
-class _Course:
-    """How one copy went."""
+class _CopyLog:
+    """What one copy has sent, and what went wrong."""
 
     sent: Counter[str] = field(default_factory=Counter)
     errors: list[str] = field(default_factory=list)
@@ -66,7 +66,7 @@ class Copies:
     _usual_requests: Counter[str] = field(default_factory=Counter)
     """The requests, by name, that every copy of the warm-up has sent."""
     _usual_refusals: set[int] = field(default_factory=set)
-    """The statuses 4xx that the warm-up has seen."""
+    """The statuses 4xx that the warm-up has seen. Others count as failed: a 401 may mean that a database is down."""
     _max_length_s: float = float("inf")
 
     def join_load(self) -> None:
@@ -77,8 +77,7 @@ class Copies:
 
     def _saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
         """Tell `health` about the operations of the file. A request of a scenario cannot be probed by itself."""
-        is_from_scenario = "file" in (invocation.extra or ())  # See `Relay.send`.
-        if not is_from_scenario:
+        if not is_from_scenario(invocation):
             self.health.saw_outcome(invocation, node, sent_ns, row)
 
     async def warm_up(self, nodes: tuple[str, ...]) -> None:
@@ -87,22 +86,22 @@ class Copies:
             node = nodes[number % len(nodes)]
             since_ns = self.clock.now_ns()
             with closing(self._new_copy()) as copy:
-                course = await self._serve(copy, node, is_probe=False)
-                self._require_usable(copy, course, is_first=number == 0)
-                self._tell_health(copy, course, node, since_ns)
-            self._usual_requests = self._usual_requests & course.sent if number else course.sent
+                log = await self._serve(copy, node, is_probe=False)
+                self._require_usable(copy, log, is_first=number == 0)
+                self._tell_health(copy, log, node, since_ns)
+            self._usual_requests = self._usual_requests & log.sent if number else log.sent
         usual_s = (self.clock.now_ns() - since_ns) / NS_PER_S
         self._max_length_s = SLOW_FACTOR * usual_s + 2 * self.settings.timeout
         self.journal.event(ScenarioLearned, request_count=self._usual_requests.total())
 
-    def _require_usable(self, copy: Copy, course: _Course, *, is_first: bool) -> None:
-        if course.hang:
-            raise copy.hang_error(course.hang)
-        if course.errors:
+    def _require_usable(self, copy: Copy, log: _CopyLog, *, is_first: bool) -> None:
+        if log.hang:
+            raise copy.hang_error(log.hang)
+        if log.errors:
             advice = "See the application's stderr.log, or raise workload.timeout"
-            raise copy.error(f"fails without any fault: {course.errors[0]}", advice)
+            raise copy.error(f"fails without any fault: {log.errors[0]}", advice)
         copy.require_passed(is_first=is_first)
-        if not course.sent:
+        if not log.sent:
             raise copy.error("sends no request", "It must send them to $BASE_URL, which is {url} in its arguments")
 
     # For `Clients`.
@@ -125,7 +124,8 @@ class Copies:
     async def _run_and_count(self, invocation: Invocation, node: str) -> None:
         await self.run(node, is_probe=invocation.probe)
         self.running_count -= 1
-        self.clients.pending_probes -= invocation.probe
+        if invocation.probe:
+            self.clients.pending_probes -= 1
 
     # One copy.
 
@@ -133,59 +133,59 @@ class Copies:
         """Run a copy to its end, and return whether it has passed."""
         since_ns = self.clock.now_ns()
         with closing(self._new_copy()) as copy:
-            course = await self._serve(copy, node, is_probe=is_probe)
-            has_passed = self._tell_health(copy, course, node, since_ns)
+            log = await self._serve(copy, node, is_probe=is_probe)
+            has_passed = self._tell_health(copy, log, node, since_ns)
         if not has_passed and not is_probe:
-            self._record_unsent(self._usual_requests - course.sent, node, "the scenario did not get that far")
+            self._record_unsent(self._usual_requests - log.sent, node, "the scenario did not get that far")
         return has_passed
 
     def _new_copy(self) -> Copy:
         return Copy(self.settings.scenario or [], self.settings.folder, self.nursery)
 
-    async def _serve(self, copy: Copy, node: str, *, is_probe: bool) -> _Course:
+    async def _serve(self, copy: Copy, node: str, *, is_probe: bool) -> _CopyLog:
         """Pass on each request at once, until the copy ends or hangs."""
-        course = _Course()
+        log = _CopyLog()
         refusals = sorted(self._usual_refusals) if self.journal.has_begun else None
 
         async def pass_on(request: Request, *, is_extra: bool) -> None:
             answer = await self.relay.send(request, node, is_probe=is_probe or is_extra, refusals=refusals)
             if answer.response is None or answer.response.is_outage:
-                course.errors.append(f"{request.name} got {answer.status}")
+                log.errors.append(f"{request.name} got {answer.status}")
             elif answer.row.refused:
                 self._usual_refusals.add(answer.response.status)
             request.respond(answer.response)
 
         with trio.move_on_after(self._max_length_s) as time_limit:
             async with trio.open_nursery() as requests:
-                while not course.hang and await self._has_next_request(copy, course):
+                while not log.hang and await self._has_next_request(copy, log):
                     request = copy.requests.popleft()
-                    course.sent[request.name] += 1
-                    is_extra = self.journal.has_begun and course.sent[request.name] > self._usual_requests[request.name]
+                    log.sent[request.name] += 1
+                    is_extra = self.journal.has_begun and log.sent[request.name] > self._usual_requests[request.name]
                     requests.start_soon(partial(pass_on, request, is_extra=is_extra))
-                    if course.sent.total() > MAX_REQUESTS:
-                        course.hang = f"it had not ended after {MAX_REQUESTS} requests"
+                    if log.sent.total() > MAX_REQUESTS:
+                        log.hang = f"it had not ended after {MAX_REQUESTS} requests"
         if time_limit.cancelled_caught:
-            course.hang = f"it had not ended after {self._max_length_s:.0f} s"
-        return course
+            log.hang = f"it had not ended after {self._max_length_s:.0f} s"
+        return log
 
-    async def _has_next_request(self, copy: Copy, course: _Course) -> bool:
+    async def _has_next_request(self, copy: Copy, log: _CopyLog) -> bool:
         def is_silent() -> bool:
             return not copy.requests and copy.exit_status is None
 
         await self.clock.wait_while(is_silent, timeout_ns=self.hang_ns + to_ns(self.settings.timeout), poll_ns=POLL_NS)
         if is_silent():
-            course.hang = f"it sent no request for {self.hang_ns / NS_PER_S:g} s, and did not end"
+            log.hang = f"it sent no request for {self.hang_ns / NS_PER_S:g} s, and did not end"
         return bool(copy.requests)
 
-    def _tell_health(self, copy: Copy, course: _Course, node: str, since_ns: int) -> bool:
+    def _tell_health(self, copy: Copy, log: _CopyLog, node: str, since_ns: int) -> bool:
         """Report a copy as one operation, and return whether it has passed.
 
         One that fails although all its requests were answered counts as refused. So a control run without faults tells
         whether it has only used something up (control_run.py).
         """
         row = Operation(index=0, time=self.clock.now_ns(), process=0, type="ok", f=SCENARIO, node=node)
-        if why := _why_failed(copy, course):
-            row.type, row.error, row.refused = "fail", [why], not course.errors
+        if why := _why_failed(copy, log):
+            row.type, row.error, row.refused = "fail", [why], not log.errors
             if self.journal.has_begun:  # Before that, `choose_rate` may overload the application on purpose.
                 self.journal.event(CopyFailed, node=node, why=why)
         self.health.saw_outcome(Invocation(SCENARIO, node=node), node, since_ns, row)
@@ -196,12 +196,12 @@ class Copies:
             self.clients.record_not_sent(Invocation(name, node=node), why)
 
 
-def _why_failed(copy: Copy, course: _Course) -> str:
+def _why_failed(copy: Copy, log: _CopyLog) -> str:
     """Return why a copy has failed, or "" if it has passed. A server error counts even if the scenario ignores it."""
-    if course.errors:
-        return course.errors[0]
-    if course.hang:
-        return course.hang
+    if log.errors:
+        return log.errors[0]
+    if log.hang:
+        return log.hang
     if copy.exit_status:
         return ": ".join([f"it ended with status {copy.exit_status}", *copy.last_output()[-1:]])
     return ""

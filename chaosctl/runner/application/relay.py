@@ -74,3 +74,8 @@ class Relay:
         finally:
             file.unlink()
             response_file.unlink(missing_ok=True)
+
+
+def is_from_scenario(invocation: Invocation) -> bool:
+    """Return whether `Relay.send` has made this operation for an HTTP request of a scenario."""
+    return "file" in (invocation.extra or ())
