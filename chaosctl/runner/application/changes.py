@@ -3,8 +3,10 @@
 `history/changes.py` defines changes. This module measures them, from `begin` until each `read`.
 
 A server sends its tables in numbered *parts*, and after the first reading only those that have changed. Rows are not
-compared as they are, because IDs and times differ for each request. If an order takes 2 from a stock of 10, the changes
-are "one more row in orders" and "stock.count falls by 2".
+compared as they are, because IDs and times differ for each request. An order that takes 2 from a stock of 10 has:
+
+    Measure("rows", "orders")               1
+    Measure("amount", "stock", "count")     -2
 """
 
 import re
@@ -38,42 +40,6 @@ MAX_READ_ATTEMPTS = 3
 """A reading fails if a table has been dropped, as by a migration in the background. The next one lists them again."""
 
 MAX_VALUES_CHARS = 80
-
-_Parts = dict[tuple[str, int], list[tuple[str, Row]]]
-"""The rows with their keys, by table and number of the part."""
-
-
-@dataclass
-class _Database:
-    """The last reading of one server, and the rows that have changed since `begin`."""
-
-    token: str = ""
-    """Names the last reading, so that the server can leave out the parts that are still the same."""
-    columns: dict[str, list[str]] = field(default_factory=dict)
-    parts: _Parts = field(default_factory=dict)
-    parts_before: _Parts = field(default_factory=dict)
-    """The parts that have changed since `begin`, as they were then."""
-
-    def update(self, reading: TablesReading) -> None:
-        self.token = reading.token
-        new_parts: _Parts = {place: [] for place in self.parts} if reading.is_whole else {}
-        for name, table in reading.tables.items():
-            self.columns[name] = table.columns
-            new_parts |= {(name, number): rows for number, rows in table.parts.items()}
-        for place, rows in new_parts.items():
-            old_rows = self.parts.get(place, [])
-            if rows != old_rows:
-                self.parts_before.setdefault(place, old_rows)
-                self.parts[place] = rows
-
-    def changed_rows(self) -> Iterator[tuple[str, Row | None, Row | None]]:
-        """Yield the table, the old row and the new one. An update may move a row into another part."""
-        old = _rows_by_key(self.parts_before)
-        new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
-        for table, key in old.keys() | new.keys():
-            if old[table, key] != new[table, key]:
-                for old_row, new_row in zip_longest(old[table, key], new[table, key]):
-                    yield table, old_row, new_row
 
 
 class ChangeWatcher:
@@ -165,6 +131,45 @@ class ChangeWatcher:
             return any(effect.command or self._queries.service_of(effect) == measure.subject for effect in effects)
         table = measure.subject.rpartition("/")[2]
         return measure.kind != "effect" and any(table in re.findall(r"[\w.]+", effect.sql or "") for effect in effects)
+
+
+# From the rows of a database to its changes.
+
+_Parts = dict[tuple[str, int], list[tuple[str, Row]]]
+"""The rows with their keys, by table and number of the part."""
+
+
+@dataclass
+class _Database:
+    """The last reading of one server, and the rows that have changed since `begin`."""
+
+    token: str = ""
+    """Names the last reading, so that the server can leave out the parts that are still the same."""
+    columns: dict[str, list[str]] = field(default_factory=dict)
+    parts: _Parts = field(default_factory=dict)
+    parts_before: _Parts = field(default_factory=dict)
+    """The parts that have changed since `begin`, as they were then."""
+
+    def update(self, reading: TablesReading) -> None:
+        self.token = reading.token
+        new_parts: _Parts = {place: [] for place in self.parts} if reading.is_whole else {}
+        for name, table in reading.tables.items():
+            self.columns[name] = table.columns
+            new_parts |= {(name, number): rows for number, rows in table.parts.items()}
+        for place, rows in new_parts.items():
+            old_rows = self.parts.get(place, [])
+            if rows != old_rows:
+                self.parts_before.setdefault(place, old_rows)
+                self.parts[place] = rows
+
+    def changed_rows(self) -> Iterator[tuple[str, Row | None, Row | None]]:
+        """Yield the table, the old row and the new one. An update may move a row into another part."""
+        old = _rows_by_key(self.parts_before)
+        new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
+        for table, key in old.keys() | new.keys():
+            if old[table, key] != new[table, key]:
+                for old_row, new_row in zip_longest(old[table, key], new[table, key]):
+                    yield table, old_row, new_row
 
 
 def _rows_by_key(parts: _Parts) -> defaultdict[tuple[str, str], list[Row]]:
