@@ -182,7 +182,7 @@ class Trials:
         injection = Injection(fault, self.schedule, outcome)
         trial.key = copies.requests[0].key
         if way == "once":
-            trial.remark = await injection.send(copies.requests[0], may_retry=self.may_send_again(target))
+            await injection.send(copies.requests[0], may_retry=self.may_send_again(target))
         else:
             trial.second_messages = _recorded_ids(await injection.race(copies.requests))
         trial.answers = [answer.status for answer in outcome.answers]
@@ -195,7 +195,7 @@ class Trials:
             trial.symptom = await self._wait_for_work(work, outcome)
             trial.was_late = work.was_late and not trial.symptom
         trial.messages = _recorded_ids(self.client.activity_since(outcome.since_ns))
-        trial.remark = outcome.remark() or trial.remark
+        trial.remark = outcome.remark() or injection.remark
         return outcome
 
     # Judging.

@@ -32,6 +32,8 @@ class Injection:
 
     def __init__(self, fault: FaultTable, schedule: Schedule, outcome: Outcome) -> None:
         self.planned = schedule.add(fault)
+        self.remark = ""
+        """What the report should say about the retries, if anything."""
         self._schedule = schedule
         self._outcome = outcome
         self._target = outcome.target
@@ -43,8 +45,8 @@ class Injection:
     def has_begun(self) -> bool:
         return self.planned.occurrence_count > 0
 
-    async def send(self, request: Request, *, may_retry: bool) -> str:
-        """Send a request, and again after an unusual answer. Return a remark, if there is one to make."""
+    async def send(self, request: Request, *, may_retry: bool) -> None:
+        """Send a request, and again after an unusual answer."""
         answer = await self._client.send(request)
         self._outcome.answers.append(answer)
         await self._wait_for_trigger()
@@ -56,10 +58,11 @@ class Injection:
         await self._client.wait_for_restarts()
 
         is_broken_by_fault = self.has_begun and answer.status != self._target.status
-        return await self._retry(request) if is_broken_by_fault and may_retry and not burst_size else ""
+        if is_broken_by_fault and may_retry and not burst_size:
+            await self._retry(request)
 
-    async def _retry(self, request: Request) -> str:
-        """Send a request again until it succeeds, or has changed something all the same. Return a remark."""
+    async def _retry(self, request: Request) -> None:
+        """Send a request again until it succeeds, or has had an effect in spite of its error."""
         outcome = self._outcome
         await self._client.wait_for_quiet()
         await outcome.read()
@@ -68,15 +71,19 @@ class Injection:
             before = outcome.changes
             outcome.answers.append(await self._client.send(request, replica=retry))
             if outcome.answers[-1].is_success:
-                return "a fault leaves it half done, until the client's retry completes it" if was_half_done else ""
+                if was_half_done:
+                    self.remark = "a fault leaves it half done, until the client's retry completes it"
+                return
             # A pool may hand out more dead connections, or a lock may have to expire.
             await self._clock.sleep(retry * BACKOFF_NS)
             await self._client.wait_for_restarts()
             await outcome.read()
             is_done = outcome.changes and not outcome.differences()
-            if is_done or (outcome.changes != before and not self._target.is_idempotent):
-                return ""
-        return f"after a fault, each of {MAX_RETRIES} retries failed too"
+            # Samples exist only for once and twice, so the effect of a further retry could not be judged.
+            would_repeat_effect = outcome.changes != before and not self._target.is_idempotent
+            if is_done or would_repeat_effect:
+                return
+        self.remark = f"after a fault, each of {MAX_RETRIES} retries failed too"
 
     async def race(self, requests: list[Request]) -> list[LabelledMessage]:
         """Hold a message of the first request while the second runs. Return the messages of the second."""
@@ -107,16 +114,17 @@ class Injection:
         client = self._client
         has_to_wait_for_work = FIRST in answers  # Then a worker is held, and another one should get the second's job.
 
-        def may_advance() -> bool:
+        def may_still_run() -> bool:
             silence_ns = min(client.silence_ns(), self._clock.now_ns() - since_ns)
             last = client.last_activity
             if last and last.time_ns > since_ns and not last.is_answer and client.is_server(client.kind_of(last).dest):
+                # A server has been asked and has not answered. It may wait for a lock that the first request has.
                 return silence_ns < LOCK_WAIT_NS
             if SECOND in answers:
                 return has_to_wait_for_work and silence_ns < self._sampler.quiet_ns(self._target)
             return silence_ns < client.wait_limit_ns // 2  # It computes, or waits for a lock inside the program.
 
-        await self._clock.wait_while(may_advance, timeout_ns=client.wait_limit_ns)
+        await self._clock.wait_while(may_still_run, timeout_ns=client.wait_limit_ns)
 
     async def _wait_for_trigger(self) -> None:
         """Wait until the fault has begun or the work of the request is over. The trigger no longer waits then."""

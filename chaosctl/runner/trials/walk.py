@@ -3,6 +3,10 @@
 A *step* is a request that may write, or several requests that the scenario sends at the same time. Each request of a
 step is a *target*. A GET that comes alone is passed on at once and is no step, so a scenario may poll.
 
+    POST /carts                             step 0
+    GET /carts/7                            no step
+    POST /carts/7/pay, DELETE /carts/7      step 1, with two targets
+
 An operation of the file is a scenario with one step and no command.
 """
 
@@ -198,9 +202,9 @@ class Walk:
 
         expected = self._scenario.step(self.step_count)
         is_expected = any(has_label(copy.requests[0].name, target.label) for target in expected)
-        if is_expected and not copy.requests[0].is_safe:
+        if is_expected and not copy.requests[0].is_safe:  # The known step has begun, so we know how many will come.
             await clock.wait_while(lambda: len(copy.requests) < len(expected), timeout_ns=self._client.wait_limit_ns)
-        elif is_expected or not self._scenario.steps:
+        elif is_expected or not self._scenario.steps:  # A GET may be a poll, and the first run knows no steps.
             await self._wait_until_idle(copy)
 
         requests = list(copy.requests)
