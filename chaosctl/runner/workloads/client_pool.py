@@ -137,3 +137,26 @@ class PendingOperation(msgspec.Struct, eq=False):
         """
         adapter_ns = max(0, answered_ns - self.delivered_ns - service_ns)
         self.overhead_ns = min(self.lag_ns + adapter_ns, MAX_OVERHEAD_NS)
+
+
+class FinalReads:
+    """The final reads of a round: those still `unsent`, and those left `unanswered` for the next round."""
+
+    def __init__(self) -> None:
+        self.unsent: deque[Invocation] = deque()
+        self.unanswered: list[Invocation] = []
+
+    def start_round(self, reads: list[Invocation]) -> None:
+        self.unanswered = []
+        self.unsent.extend(reads)
+
+    def postpone(self, read: Invocation) -> None:
+        """Leave a read that got no answer for the next round, with all unsent reads for the same node.
+
+        Those would probably each wait for a timeout too.
+        """
+        if read.node:
+            self.unanswered += [other for other in self.unsent if other.node == read.node]
+            self.unsent = deque(other for other in self.unsent if other.node != read.node)
+        # This read goes last. If it is the only one that fails, the others then get their turn in the next round.
+        self.unanswered.append(read)

@@ -7,7 +7,7 @@ partition. With `rate = 100`, a write goes through these steps:
     _submit           An idle client of n2 takes it. If all are busy, it waits in the backlog of n2.
     _invoke           The client records the write in the history, sends it, and starts its timeout.
     receive           The reply arrives, or else `_time_out` gives up.
-    _complete         The client records the outcome, and takes its next operation.
+    _end              The client records the outcome, and takes its next operation.
 
 This is an open loop: operations are due whether or not earlier ones have ended. Without a `rate` the loop is closed,
 and a client gets a new operation when its last one has ended.
@@ -32,7 +32,7 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.workloads.client_pool import Client, ClientPool, PendingOperation
+from chaosctl.runner.workloads.client_pool import Client, ClientPool, FinalReads, PendingOperation
 from chaosctl.runner.workloads.operation_log import OperationLog, Sender, outcome_of, outcome_without_reply
 from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Workload
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
@@ -206,7 +206,7 @@ class Clients:
 
         is_redirected = outcome.type == "fail" and self._try_redirect(pending, reply)
         if not is_redirected:
-            self._complete(pending, outcome, pending.overhead_ns)
+            self._end(pending, outcome, pending.overhead_ns)
         return True
 
     def adapter_received(self, client_id: str) -> None:
@@ -456,11 +456,11 @@ class Clients:
     def _end_unanswered(self, pending: PendingOperation, error: str) -> None:
         """End an operation that got no answer. It has failed for certain only if no running node received it."""
         if pending.found_node_down:
-            self._complete(pending, Outcome("fail", error=["connection-refused"]))
+            self._end(pending, Outcome("fail", error=["connection-refused"]))
         else:
-            self._complete(pending, outcome_without_reply(self._workload, pending.invocation, error))
+            self._end(pending, outcome_without_reply(self._workload, pending.invocation, error))
 
-    def _complete(self, pending: PendingOperation, outcome: Outcome, overhead_ns: int = 0) -> None:
+    def _end(self, pending: PendingOperation, outcome: Outcome, overhead_ns: int = 0) -> None:
         """Record the end of an operation, schedule a retry if the workload wants one, and reuse the client."""
         client = pending.client
         invocation = pending.invocation
@@ -568,26 +568,3 @@ def arrivals(rate: float, random: Random) -> Iterator[int]:
     for block in count():
         for offset in sorted(random.random() for _ in range(ARRIVALS_PER_BLOCK)):
             yield round((block + offset) * block_ns)
-
-
-class FinalReads:
-    """The final reads of a round: those still `unsent`, and those left `unanswered` for the next round."""
-
-    def __init__(self) -> None:
-        self.unsent: deque[Invocation] = deque()
-        self.unanswered: list[Invocation] = []
-
-    def start_round(self, reads: list[Invocation]) -> None:
-        self.unanswered = []
-        self.unsent.extend(reads)
-
-    def postpone(self, read: Invocation) -> None:
-        """Leave a read that got no answer for the next round, with all unsent reads for the same node.
-
-        Those would probably each wait for a timeout too.
-        """
-        if read.node:
-            self.unanswered += [other for other in self.unsent if other.node == read.node]
-            self.unsent = deque(other for other in self.unsent if other.node != read.node)
-        # This read goes last. If it is the only one that fails, the others then get their turn in the next round.
-        self.unanswered.append(read)
