@@ -57,22 +57,19 @@ def run_on_processes(
         return _conclude(plan, folder, recorder, status)
 
 
-def run_in_simulation(
-    plan: Plan, results_folder: Path | None, *, messages_wanted: bool = True, recorder: Recorder | None = None
-) -> RunResult:
+def run_in_simulation(plan: Plan, results_folder: Path | None, *, recorder: Recorder | None = None) -> RunResult:
     """Simulate a plan, and write it to a new folder below `results_folder`.
 
-    If `results_folder` is None, the run stays in memory, and the caller may supply the `recorder`. Without
-    `messages_wanted`, a new recorder leaves out the message log.
+    If `results_folder` is None, the run stays in memory, and the caller may supply the `recorder`.
     """
     status = RunStatus()
     if results_folder is None:
-        recorder = recorder or Recorder.in_memory(messages_wanted=messages_wanted)
+        recorder = recorder or Recorder.in_memory()
         host_simulation_in_memory(conduct, plan, recorder, status)
         return _conclude(plan, None, recorder, status)
 
     folder = RunFolder.create(plan, results_folder, "simulation")
-    recorder = Recorder.to_folder(folder.path, messages_wanted=messages_wanted)
+    recorder = Recorder.to_folder(folder.path)
     with folder.saving_on_error(recorder, status):
         host_recorded_simulation(conduct, plan, recorder, status)
         return _conclude(plan, folder, recorder, status)

@@ -25,18 +25,18 @@ MAX_EXTENSIONS = 3
 """How often a suspected run is extended. A system that is still recovering may need more than one extension."""
 
 
-def simulate_to_verdict(plan: Plan, results: Path | None, *, messages_wanted: bool = True) -> RunResult:
+def simulate_to_verdict(plan: Plan, results: Path | None) -> RunResult:
     """Simulate a plan. If it ends too early for a suspected finding, clear or confirm that in a longer run.
 
     The metrics are those of the first run, so that they compare with other seeds.
     """
-    first_run = run_in_simulation(plan, results, messages_wanted=messages_wanted)
+    first_run = run_in_simulation(plan, results)
     last_run = first_run
     for _ in range(MAX_EXTENSIONS):
         longer_plan = extend_plan(last_run.plan, last_run.verdict)
         if longer_plan is None:
             break
-        last_run = run_in_simulation(longer_plan, results, messages_wanted=messages_wanted)
+        last_run = run_in_simulation(longer_plan, results)
     return msgspec.structs.replace(last_run, metrics=first_run.metrics)
 
 

@@ -63,8 +63,6 @@ class Processes:
     Its clock starts at `origin_ns` on CLOCK_MONOTONIC, and passes `slowdown` times slower than that clock.
     """
 
-    name = "processes"
-
     def __init__(self, supervisor: Supervisor, *, slowdown: float = 1.0) -> None:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore

@@ -34,7 +34,6 @@ class Runtime(Protocol):
     and never from inside `start`, `kill` or `deliver`.
     """
 
-    name: str
     slowdown: float
     """Real seconds per second of run time. Always 1 in simulation."""
     on_line: Callable[[str, bytes], None]

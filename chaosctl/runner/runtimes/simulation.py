@@ -83,7 +83,6 @@ def run_simulated(
 class Simulation:
     """Implements `Runtime` in simulated time. Use `run_simulated` to create one."""
 
-    name = "simulation"
     slowdown = 1.0
 
     def __init__(self, seed: int, clock: VirtualClock, nursery: trio.Nursery, create_program: ProgramFactory) -> None:
