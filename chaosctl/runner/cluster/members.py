@@ -415,9 +415,8 @@ class Members:
         was_starting = member.state == "starting"
         self._record_unexpected_exit(member, status)
         member.mark_down()
+        self._report_death(member.name, status, was_starting=was_starting)  # Before a restart replaces its stderr.
         self._restart_if_pending(member)
-
-        self._report_death(member.name, status, was_starting=was_starting)
 
         if not self._config.restarts_after_exit:
             self.has_lost_node = True
