@@ -2,10 +2,8 @@
 
 The file says how to turn each operation into a request, and where to find its result. If it names the wrong field or
 table, every result seems to be missing, and the checks would report lost data. So before any fault, each operation must
-succeed once, and its result must be found.
-
-Results are in the answers of a known workload (`WorkloadPreflight`), or in the effects of an application
-(`try_application`). Data from before the run must not be taken for a result.
+succeed once, and its result must be found: in the answers of a known workload (`WorkloadPreflight`), or in the effects
+of an application (`try_application`). Data from before the run must not be taken for a result.
 
 These operations are part of the history, at time 0, because later reads may see what they wrote.
 """

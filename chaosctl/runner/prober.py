@@ -10,9 +10,7 @@ from dataclasses import dataclass
 from itertools import chain, cycle
 from random import Random
 
-from chaosctl.analysis.history.event_types.runner import (
-    UnservedOperation,
-)
+from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.runner.health import Health, Route
 from chaosctl.runner.recording.clock import RunClock

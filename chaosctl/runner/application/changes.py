@@ -133,8 +133,6 @@ class ChangeWatcher:
         return measure.kind != "effect" and any(table in re.findall(r"[\w.]+", effect.sql or "") for effect in effects)
 
 
-# From the rows of a database to its changes.
-
 _Parts = dict[tuple[str, int], list[tuple[str, Row]]]
 """The rows with their keys, by table and number of the part."""
 

@@ -4,8 +4,7 @@ Each has these steps:
 
 1. Take a new copy of the scenario up to the target, the request that the trial names.
 2. Let the fault wait for its trigger, a certain message, and send the target. After an error, the client waits for the
-   end of the fault and tries again. In a race, the message is held while a second request runs
-   (`injection.py`).
+   end of the fault and tries again. In a race, the message is held while a second request runs (`injection.py`).
 3. Wait for the work (`work_wait.py`), and compare the changes with those without a fault (`outcome.py`).
 4. If the answers were the usual ones, let the scenario go on, so that its own assertions count.
 5. Send probes until every replica works again (`probes.py`). If that fails, `Recovery` restarts the programs.
@@ -147,7 +146,7 @@ class Trials:
 
     async def _recover(self, target: Target, fault: FaultTable | None = None) -> Symptom | None:
         """Wait until the application works again. Return the symptom if it takes a restart, or even that fails."""
-        probes = Probes(self.sampler, target, fault, self.say, is_patient=self.is_patient)
+        probes = Probes(self.sampler, target, fault, self.say, patient=self.is_patient)
         symptom = await probes.find_outage(self.recovery)
         self.is_broken |= probes.is_broken
         return symptom

@@ -7,8 +7,6 @@
     together    one of the two orders
 
 A request with `retries` or an idempotency key must always end like once. One that fails may also have changed nothing.
-
-Each of these endings is a `Reference`. If the changes fit none, the differences from the closest make a `Symptom`.
 """
 
 import re
@@ -35,7 +33,7 @@ HOW_SENT = {"twice": "sent twice at once", "two-users": "sent by two users at on
 
 
 class Reference(NamedTuple):
-    """A way in which a trial may end."""
+    """A way in which a trial may end. If the changes fit none, the closest one describes the symptom."""
 
     target: Target
     way: Way

@@ -39,13 +39,7 @@ class Probes:
     """The probes after one trial, with the target and the fault that it had. For the rest, see `Trials`."""
 
     def __init__(
-        self,
-        sampler: Sampler,
-        target: Target,
-        fault: FaultTable | None,
-        say: Callable[[str], None],
-        *,
-        is_patient: bool,
+        self, sampler: Sampler, target: Target, fault: FaultTable | None, say: Callable[[str], None], *, patient: bool
     ) -> None:
         self.is_broken = False
         """Whether even a restart did not help."""
@@ -54,7 +48,7 @@ class Probes:
         self._clock = sampler.client.clock
         self._say = say
         self._has_said = False
-        self._is_patient = is_patient
+        self._is_patient = patient
         # Each scenario is probed to its end, and the trial's own only up to its target. But a crash of a server
         # concerns every program, also those that only later steps need.
         self._targets = {each.scenario: each for each in sampler.targets()}

@@ -76,10 +76,8 @@ class WarmUp:
                 await walk.pass_on(request, None)
         return found
 
-    # The work of a target.
-
     async def _sample_in_passing(self, target: Target, request: Request) -> None:
-        """Take one more usual sample, and update what the samples say about the target's work."""
+        """Take one more sample, and update what the samples say about the target's work."""
         target.warm_up_samples.append(await self._sampler.send_in_turn(target, [request], is_warm_up=True))
         self._client.learn_labels(target.warm_up_samples[0].messages, target.warm_up_samples[-1].messages)
         commits = [self._commits_in(each) for each in target.warm_up_samples]
@@ -124,9 +122,8 @@ class WarmUp:
         """Wait until the work of the first runs has ended, and learn what the application does by itself."""
         services = self._client.system.services.values()
         has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
-        idle_ns = max(
-            IDLE_NS, self._sampler.application.settle_ns if has_worker else 0
-        )  # A task may be silent for that long.
+        settle_ns = self._sampler.application.settle_ns  # A worker's task may be silent for that long.
+        idle_ns = max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
         await self._clock.sleep(MIN_PATIENCE_NS)
         earlier_measures: set[Measure] | None = None
         for _ in range(MAX_IDLE_WATCHES):
