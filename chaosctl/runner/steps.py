@@ -81,9 +81,9 @@ class Steps(msgspec.Struct):
             overtime_ns = self.clock.now_ns() - planned_ns
             start_ns = to_ns(fault.at.draw(self.recovery.random)) if fault.at else 0
             gap_ns = max(0, start_ns - planned_ns)
-            planned_ns += gap_ns + _longest_duration_ns(fault)
-            hits_all_nodes = fault.target == "all"
-            if may_skip_faults and overtime_ns > MAX_OVERTIME_NS and not hits_all_nodes:
+            length = fault.length()
+            planned_ns += gap_ns + (to_ns(length.high) if length else 0)
+            if may_skip_faults and overtime_ns > MAX_OVERTIME_NS and fault.target != "all":
                 self._record_not_tried(name, "earlier recoveries took too long")
                 continue
 
@@ -217,23 +217,15 @@ class Steps(msgspec.Struct):
         """Return the fault, or a plain crash in place of a power cut that cannot lose any data."""
         if not isinstance(fault, Crash) or fault.disk != POWER_CUT:
             return fault
+        folders = map(self.members.data_directory, self.members.names)
         if self.why_no_power_cut:
             self._record_not_tried(name, self.why_no_power_cut)
-        elif not self._has_stored_data():
+        elif not any(any(folder.iterdir()) for folder in folders):
             self._record_not_tried(name, "no node has stored anything in {data}")
         else:
             return fault
         # The crash needs a name of its own, because the report lists the power cut as not tried.
         return fault.model_copy(update={"name": "crash-again", "disk": "keep"})
 
-    def _has_stored_data(self) -> bool:
-        """Return whether some node has written a file."""
-        return any(any(self.members.data_directory(node).iterdir()) for node in self.members.names)
-
     def _record_not_tried(self, name: str, why: str) -> None:
         self.journal.event(NotTried, fault=name, why=why)
-
-
-def _longest_duration_ns(fault: FaultTable) -> int:
-    length = fault.length()
-    return to_ns(length.high) if length else 0

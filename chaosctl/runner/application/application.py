@@ -121,7 +121,7 @@ class Application:
             backlog = pending
             problem = await self._wait_for_outcomes(since_ns, timeout_ns)
         self.workload.is_holding = False
-        return [] if problem is None else _unfinished("new operations", problem)
+        return [] if problem is None else [UnservedOperation("The application", "new operations completely", problem)]
 
     # At the end.
 
@@ -316,14 +316,10 @@ def contracts_of(experiment: Experiment) -> dict[str, Contract]:
     return contracts
 
 
-def _unfinished(operations: str, problem: str) -> list[UnservedOperation]:
-    """Reads in a report as: The application did not serve new operations completely."""
-    return [UnservedOperation("The application", f"{operations} completely", problem)]
-
-
 def _stalled(incomplete: list[Trace]) -> list[UnservedOperation]:
     example = incomplete[0]
-    return _unfinished("earlier operations", f"{example.operation} {example.id} has {example.counts_text}")
+    problem = f"{example.operation} {example.id} has {example.counts_text}"
+    return [UnservedOperation("The application", "earlier operations completely", problem)]
 
 
 def _no_first_effects(problem: str, waited_ns: int, *, is_idle: bool, exited_node: str | None) -> RunError:

@@ -49,11 +49,7 @@ class Parts(NamedTuple):
 
 
 class Driver(Protocol):
-    """Takes a run through its faults. It adds them to the `Schedule`, which begins and ends each one.
-
-    The next fault waits for the clock (`Timed`), for the recovery from the last one (`Steps`), or for its trial
-    (`Trials`).
-    """
+    """Takes a run through its faults. It adds them to the `Schedule`, which begins and ends each one."""
 
     async def run(self) -> None:
         """Return when the time for faults is over. Called at time 0, when the workload has begun."""

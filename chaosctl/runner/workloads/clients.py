@@ -500,17 +500,13 @@ class Clients:
         next_final = self._workload.observe(invocation, outcome)
         row = self._log.record_outcome(sender, node, invocation, outcome, overhead_ns)
         if invocation.final:
-            self._end_final_read(invocation, row)
+            if row.type == "ok" or (row.refused and invocation.f in self._workload.exclusive):
+                self.tally.final_answers += 1
+            else:
+                self.final_reads.postpone(invocation)
         if next_final is not None:
             self.final_reads.unsent.append(next_final)
         return row
-
-    def _end_final_read(self, read: Invocation, row: Operation) -> None:
-        is_answered = row.type == "ok" or (row.refused and read.f in self._workload.exclusive)
-        if is_answered:
-            self.tally.final_answers += 1
-        else:
-            self.final_reads.postpone(read)
 
     def _find_pending(self, client_id: str, msg_id: int | None) -> PendingOperation | None:
         """Return the operation that waits for a reply to this message, if any."""
