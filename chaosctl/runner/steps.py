@@ -99,8 +99,6 @@ class Steps(msgspec.Struct):
                 return
         await self._race_then_wait(to_ns(experiment.duration) - planned_ns)
 
-    # One step.
-
     async def _run_step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
         assert fault.name is not None, "`run` names each fault"

@@ -201,16 +201,15 @@ class Trials:
 
     async def _wait_for_work(self, work: WorkWait, outcome: Outcome) -> Symptom | None:
         """Return the symptom of a trial, once its work has ended or has had its time."""
-        recovery = self.recovery
         if self.is_patient:
-            recovery.has_timed_out = False  # Each trial gets the whole examination.
-            unserved = await recovery.find_outage(work.wait, recovery.work_timeout_ns)
+            self.recovery.has_timed_out = False  # Each trial gets the whole examination.
+            unserved = await self.recovery.find_outage(work.wait, self.recovery.work_timeout_ns)
             if unserved and unserved[0].is_required:
                 title = f"The work of {outcome.target.name} was stuck until restarted."
                 return Symptom(kind="stuck", title=title, details=[f"Until then, {unserved[0].error}."])
         else:
             # One bug often makes dozens of trials wait, and the whole time for each would only make a search slow.
-            timeout_ns = 2 * self.client.wait_limit_ns if self._has_waited_in_vain else recovery.timeout_ns
+            timeout_ns = 2 * self.client.wait_limit_ns if self._has_waited_in_vain else self.recovery.timeout_ns
             self._has_waited_in_vain |= bool(await work.wait(timeout_ns))
         symptom = outcome.symptom()
         if work.doubt:
