@@ -21,12 +21,11 @@ from chaosctl.runner.cluster.commands import Commands
 from chaosctl.runner.cluster.listener import NodeListener
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
-from chaosctl.runner.drivers import Driver
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recording.lateness import Lateness
-from chaosctl.runner.subjects.deployment import Deployment
+from chaosctl.runner.subjects.deployment import Deployment, Driver
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.script import Script
 from chaosctl.support import progress
@@ -107,7 +106,7 @@ class Conductor:
         # A script lists the exact operations of the history, so the runner must not add probes to it.
         if not self.plan.experiment.workload.script:
             recovery = self.deployment.recovery
-            await recovery.wait(recovery.wait_for_reads)
+            await recovery.wait_until_recovered(recovery.wait_for_reads)
         if self.clock.now_ns() > start_ns:
             self.grace_end_ns = self.clock.now_ns()
 

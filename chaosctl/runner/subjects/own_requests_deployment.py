@@ -18,9 +18,8 @@ from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.runner.application.relay import Relay
-from chaosctl.runner.drivers import Driver
-from chaosctl.runner.preflight import ApplicationPreflight, Preflight
-from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.runner.preflight import try_application
+from chaosctl.runner.subjects.deployment import Driver, Parts
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.driver import Search, Trials
@@ -64,8 +63,8 @@ class OwnRequestsDeployment(ServiceDeployment):
         async with trio.open_nursery() as self._nursery:
             await super().carry_traffic(runtime)
 
-    def make_preflight(self) -> Preflight:
-        return ApplicationPreflight(self.application, self.traffic, self.parts.clients)
+    async def preflight(self) -> None:
+        await try_application(self.application, self.traffic, self.parts.clients)
 
     async def prepare_load(self) -> None:
         """Add the scenario to the workload, and choose the rate if the file has none."""
@@ -105,7 +104,7 @@ class OwnRequestsDeployment(ServiceDeployment):
     async def read_finally(self) -> None:
         """Read the effects with the file's queries, in place of the workload's final reads."""
         if self.application.contracts:
-            await self.recovery.wait_or_restart(self.application.wait_until_finished, self.last_work_timeout_ns())
+            await self.recovery.find_outage(self.application.wait_until_finished, self.last_work_timeout_ns())
             self.application.record_last_reading()
 
     def last_work_timeout_ns(self) -> int:

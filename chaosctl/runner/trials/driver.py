@@ -4,11 +4,13 @@ Each has these steps:
 
 1. Take a new copy of the scenario up to the target, the request that the trial names.
 2. Let the fault wait for its trigger, a certain message, and send the target. After an error, the client waits for the
-   end of the fault and tries again. In a race, the message is held while a second request runs
-   (`injection.py`).
-3. Wait for the work, and compare the changes with those without a fault (`outcome.py`).
+   end of the fault and tries again. In a race, the message is held while a second request runs (`injection.py`).
+3. Wait for the work (`work_wait.py`), and compare the changes with those without a fault (`outcome.py`).
 4. If the answers were the usual ones, let the scenario go on, so that its own assertions count.
 5. Send probes until every replica works again (`probes.py`). If that fails, `Recovery` restarts the programs.
+
+The trials come from the file, or from a *search* (`explore`). A search first runs many trials with short waits, only to
+find suspects. All other trials are *patient*: they wait as long as a verdict needs.
 """
 
 from collections import Counter
@@ -20,7 +22,7 @@ import trio
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.changes import Changes, Measure
-from chaosctl.analysis.history.event_types.runner import NotTried, UnservedOperation
+from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.analysis.history.trials import Symptom, TrialEnded, TrialRecord
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.suggestions import unknown_name_text
@@ -34,16 +36,16 @@ from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.injection import Injection
 from chaosctl.runner.trials.outcome import Outcome
-from chaosctl.runner.trials.probes import Probes
-from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, Sampler, Setting
+from chaosctl.runner.trials.probes import LATE_ADVICE, Probes, hits_server, needs_probes
+from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, Sampler, WaitingCopies
 from chaosctl.runner.trials.walk import Diverged, Target, Way
+from chaosctl.runner.trials.warm_up import WarmUp
+from chaosctl.runner.trials.work_wait import WorkWait
 
 MAX_RECHECKS = 2
 """How often a wrong measure makes chaosctl take new samples, to see whether it is stable."""
 
 MAX_RECORDED_MESSAGES = 2000
-
-LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
 
 
 @dataclass
@@ -58,7 +60,7 @@ class Trials:
     search: "Search | None"
     """Chooses the trials. Without one, those of the file are run."""
     is_patient: bool = True
-    """Whether missing work gets all the time that a verdict needs. A search clears this while it looks for suspects."""
+    """A search clears this while it looks for suspects."""
     is_broken: bool = False
     """Whether even a restart did not repair the application, so that no further trial can run."""
     say: Callable[[str], None] = lambda _text: None
@@ -77,7 +79,7 @@ class Trials:
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             self.sampler = Sampler(self.application, self.watcher, self.client, nursery)
-            await self.sampler.warm_up()
+            await WarmUp(self.sampler).run()
             await (self.search(self) if self.search else self._run_file())
 
     async def _run_file(self) -> None:
@@ -119,29 +121,35 @@ class Trials:
         known_ids = await self.sampler.known_ids()
         try:
             await self._require_samples(target, way)
-            async with self.sampler.setting(target, way) as setting:
-                outcome = await self._send_into_fault(target, fault, setting, trial)
-                is_unusual = trial.missed or trial.symptom or fault.extra_requests()
-                scenario_error = None if is_unusual else await self._go_on(outcome, setting)
+            async with self.sampler.copies_at(target, way) as copies:
+                outcome = await self._send_into_fault(target, fault, copies, trial)
+                seems_right = not (trial.missed or trial.symptom or _is_burst(fault))
+                failed_output = await self._go_on(outcome, copies) if seems_right else None
         except Diverged as error:
             trial.missed = str(error)
             await self._recover(target)
             return trial
 
-        must_probe = not trial.missed and self._needs_probe(outcome, fault)
-        if must_probe and (stuck := await self._recover(target, fault)):
+        if not trial.missed and needs_probes(outcome, fault) and (stuck := await self._recover(target, fault)):
             trial.symptom = stuck
-        elif trial.symptom and trial.symptom.kind != "stuck":
+        elif trial.symptom:
             trial.symptom = await self._recheck(outcome, trial.symptom, fault)
-        elif scenario_error is not None and await self._is_scenario_right(target, way):
+        elif failed_output is not None and await self._is_scenario_right(target, way):
             title = f"{target.name} had its usual answer and changes, but the scenario then failed."
-            trial.symptom = Symptom(kind="scenario fails", title=title, details=scenario_error[-3:])
+            trial.symptom = Symptom(kind="scenario fails", title=title, details=failed_output[-3:])
 
         await self.application.refresh()
         trial.ids = list(dict.fromkeys(each.id for each in (*outcome.traces, *self.sampler.new_traces(known_ids))))
-        if trial.symptom or outcome.is_sent_twice or fault.extra_requests():
+        if trial.symptom or outcome.is_sent_twice or _is_burst(fault):
             self.application.judged_ids.update(trial.ids)
         return trial
+
+    async def _recover(self, target: Target, fault: FaultTable | None = None) -> Symptom | None:
+        """Wait until the application works again. Return the symptom if it takes a restart, or even that fails."""
+        probes = Probes(self.sampler, target, fault, self.say, patient=self.is_patient)
+        symptom = await probes.find_outage(self.recovery)
+        self.is_broken |= probes.is_broken
+        return symptom
 
     async def _require_samples(self, target: Target, way: Way) -> None:
         """Take the samples with which the outcome will be compared. Raises Diverged."""
@@ -161,7 +169,7 @@ class Trials:
     # The request and its fault.
 
     async def _send_into_fault(
-        self, target: Target, fault: FaultTable, setting: Setting, trial: TrialRecord
+        self, target: Target, fault: FaultTable, copies: WaitingCopies, trial: TrialRecord
     ) -> Outcome:
         """Send the requests, wait for their work, and write to `trial` what has come of it."""
         await self.client.wait_for_quiet()
@@ -169,49 +177,51 @@ class Trials:
         complete_ids = {trace.id for trace in self.application.traces if trace.outcome is not None}
         await self.watcher.begin()
         way = _way_of(fault)
-        outcome = Outcome(self.sampler, target, way, self.clock.now_ns(), complete_ids, known_ids, self.is_patient)
+        outcome = Outcome(self.sampler, target, way, self.clock.now_ns(), complete_ids, known_ids)
         injection = Injection(fault, self.schedule, outcome)
-        trial.key = setting.requests[0].key
+        trial.key = copies.requests[0].key
         if way == "once":
-            trial.remark = await injection.send(setting.requests[0], may_retry=self.may_send_again(target))
+            await injection.send(copies.requests[0], may_retry=self.may_send_again(target))
         else:
-            trial.second_messages = _recorded_ids(await injection.race(setting.requests))
+            trial.second_messages = _recorded_ids(await injection.race(copies.requests))
         trial.answers = [answer.status for answer in outcome.answers]
         if not injection.has_begun:
             trial.missed = injection.planned.why_not_started
-        if trial.missed or fault.extra_requests():  # A burst tests only the recovery.
+        if trial.missed or _is_burst(fault):
             await outcome.read()
         else:
-            trial.symptom = await self._wait_for_work(outcome)
-            trial.was_late = outcome.was_late and not trial.symptom
+            work = WorkWait(outcome, is_patient=self.is_patient)
+            trial.symptom = await self._wait_for_work(work, outcome)
+            trial.was_late = work.was_late and not trial.symptom
         trial.messages = _recorded_ids(self.client.activity_since(outcome.since_ns))
-        trial.remark = outcome.remark() or trial.remark
+        trial.remark = outcome.remark() or injection.remark
         return outcome
 
     # Judging.
 
-    async def _wait_for_work(self, outcome: Outcome) -> Symptom | None:
+    async def _wait_for_work(self, work: WorkWait, outcome: Outcome) -> Symptom | None:
         """Return the symptom of a trial, once its work has ended or has had its time."""
-        recovery = self.recovery
         if self.is_patient:
-            recovery.has_timed_out = False  # Each trial gets the whole examination.
-            unserved = await recovery.wait_or_restart(outcome.wait_for_work, recovery.work_timeout_ns)
+            self.recovery.has_timed_out = False  # Each trial gets the whole examination.
+            unserved = await self.recovery.find_outage(work.wait, self.recovery.work_timeout_ns)
             if unserved and unserved[0].is_required:
                 title = f"The work of {outcome.target.name} was stuck until restarted."
                 return Symptom(kind="stuck", title=title, details=[f"Until then, {unserved[0].error}."])
         else:
             # One bug often makes dozens of trials wait, and the whole time for each would only make a search slow.
-            timeout_ns = 2 * self.client.wait_limit_ns if self._has_waited_in_vain else recovery.timeout_ns
-            self._has_waited_in_vain |= bool(await outcome.wait_for_work(timeout_ns))
+            timeout_ns = 2 * self.client.wait_limit_ns if self._has_waited_in_vain else self.recovery.timeout_ns
+            self._has_waited_in_vain |= bool(await work.wait(timeout_ns))
         symptom = outcome.symptom()
-        if outcome.doubt:
+        if work.doubt:
             await self.sampler.backlog.reset()
-        if symptom and outcome.doubt:
-            return replace(symptom, doubt=f"It may be late: {outcome.doubt}. {LATE_ADVICE}")
+        if symptom and work.doubt:
+            return replace(symptom, doubt=f"It may be late: {work.doubt}. {LATE_ADVICE}")
         return symptom
 
     async def _recheck(self, outcome: Outcome, symptom: Symptom, fault: FaultTable) -> Symptom | None:
         """Take new samples, and return the symptom if they agree with the old ones in what is wrong."""
+        if symptom.kind == "stuck":  # Samples say nothing about that.
+            return symptom
         target = outcome.target
         measures = [difference.measure for difference in outcome.differences()]
         if any(self._rechecks[target, measure] < MAX_RECHECKS for measure in measures):
@@ -226,7 +236,7 @@ class Trials:
 
     async def _changes_of_restart(self, crash: FaultTable) -> Changes:
         """Return what the same crash changes without a request. Many programs write something when they start."""
-        if str(crash.target) not in self._restart_changes and not self._crashes_server(crash):
+        if str(crash.target) not in self._restart_changes and not hits_server(crash, self.client.system):
             await self.client.wait_for_quiet()
             await self.watcher.begin()
             self.schedule.add(crash.model_copy(update={"when": None, "name": f"crash of {crash.target}, idle"}))
@@ -236,14 +246,14 @@ class Trials:
             self._restart_changes[str(crash.target)] = await self.watcher.read()
         return self._restart_changes.get(str(crash.target), {})
 
-    async def _go_on(self, outcome: Outcome, setting: Setting) -> list[str] | None:
+    async def _go_on(self, outcome: Outcome, copies: WaitingCopies) -> list[str] | None:
         """Let the scenario go on if its answers are possible without a fault. Return its last output if it fails."""
         may_pass = self._passes_scenario.get((outcome.target, outcome.way), True)
         if not (outcome.has_usual_answers and may_pass):
             return None
-        for request, answer in zip(setting.requests, outcome.answers, strict=True):
+        for request, answer in zip(copies.requests, outcome.answers, strict=True):
             request.respond(answer.response)
-        return await setting.finish()
+        return await copies.finish()
 
     async def _is_scenario_right(self, target: Target, way: Way) -> bool:
         """Return whether the scenario passes with the same requests and no fault. It may not expect a second one."""
@@ -255,60 +265,6 @@ class Trials:
             self._passes_scenario[target, way] = all(results)
         return self._passes_scenario[target, way]
 
-    # Between two trials.
-
-    def _needs_probe(self, outcome: Outcome, fault: FaultTable) -> bool:
-        """Return whether a trial may have left a program stuck, and has not shown the opposite."""
-        if outcome.way != "once":
-            return any(answer.is_error for answer in outcome.answers)
-        has_retry_worked = len(outcome.answers) > 1 and outcome.answers[-1].is_success
-        programs = [node for node in self.client.system.node_names() if node not in self.client.system.servers()]
-        first_replica = self.client.replicas_for(outcome.target.scenario.operation)[0]
-        is_alone = programs == [first_replica] and not outcome.target.is_async
-        return not (has_retry_worked and is_alone) or self._crashes_server(fault)
-
-    def _crashes_server(self, fault: FaultTable | None) -> bool:
-        return fault is not None and any(
-            fault.target == name and table.kind for name, table in self.client.system.services.items()
-        )
-
-    async def _recover(self, target: Target, fault: FaultTable | None = None) -> Symptom | None:
-        """Wait until the application works again. If it does not, restart it, and return that as a symptom."""
-        # A crash of a server concerns every program, also those that only later steps need.
-        last_targets = {each.scenario: each for each in self.sampler.targets()}
-        if not self._crashes_server(fault):
-            last_targets[target.scenario] = target
-        probes = Probes(self.sampler, list(last_targets.values()), may_sell_out=not self.is_patient)
-        has_said = False
-
-        async def probe(timeout_ns: int) -> list[UnservedOperation]:
-            nonlocal has_said
-            unserved = await probes.wait(timeout_ns)
-            if unserved and not has_said:
-                has_said = True
-                self.say("The application has not recovered yet. If it does not, chaosctl restarts its programs.")
-            return unserved
-
-        recovery = self.recovery
-        # One bug often causes dozens of outages. In a search, only the first gets all the time.
-        is_hasty = recovery.has_timed_out and not self.is_patient
-        recovery.has_timed_out = is_hasty
-        timeout_ns = 2 * self.client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
-        unserved = await recovery.wait_or_restart(probe, timeout_ns)
-        if not unserved:
-            return None
-        self.is_broken = bool(await probes.wait(recovery.work_timeout_ns))
-        await probes.let_backlog_drain()
-        failure = unserved[0]
-        is_proven = failure.is_required and not is_hasty
-        ending = "did not recover" if self.is_broken else "was stuck until restarted"
-        return Symptom(
-            kind="stuck",
-            title=f"The application {ending}.",
-            details=[f"{failure.node} did not serve {failure.kind}: {failure.error}."],
-            doubt="" if is_proven else f"It may have sold out, or its work may be late. {LATE_ADVICE}",
-        )
-
 
 Search = Callable[[Trials], Awaitable[None]]
 """Chooses and runs trials after the warm-up."""
@@ -316,6 +272,11 @@ Search = Callable[[Trials], Awaitable[None]]
 
 def _way_of(fault: FaultTable) -> Way:
     return fault.race if isinstance(fault, Delay) and fault.race else "once"
+
+
+def _is_burst(fault: FaultTable) -> bool:
+    """Return whether a fault takes several requests. It then tests only the recovery, and not what they change."""
+    return fault.extra_requests() > 0
 
 
 def _recorded_ids(messages: list[LabelledMessage]) -> list[int]:

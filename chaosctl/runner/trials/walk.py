@@ -3,6 +3,10 @@
 A *step* is a request that may write, or several requests that the scenario sends at the same time. Each request of a
 step is a *target*. A GET that comes alone is passed on at once and is no step, so a scenario may poll.
 
+    POST /carts                             step 0
+    GET /carts/7                            no step
+    POST /carts/7/pay, DELETE /carts/7      step 1, with two targets
+
 An operation of the file is a scenario with one step and no command.
 """
 
@@ -54,10 +58,10 @@ class Target:
     """The label, with a number if an earlier request has it too: `POST /orders/* #2`."""
     partner: "Target | None" = None
     """The request that races with it, if the scenario sends several together."""
-    usual: list[Sample] = field(default_factory=list)
+    warm_up_samples: list[Sample] = field(default_factory=list)
     """Its samples from whole runs of the scenario."""
     samples: dict[Way, list[Sample]] = field(default_factory=dict)
-    """In these it comes first. For most targets, those of "once" are the `usual` ones."""
+    """In these it comes first. For most targets, those of "once" begin with the `warm_up_samples`."""
     commits: list[MessageKind] = field(default_factory=list)
     """The lasting changes that it usually asks for or gets confirmed, in their order."""
     work: list[MessageKind] = field(default_factory=list)
@@ -73,7 +77,7 @@ class Target:
     @property
     def usual_answer(self) -> Answer:
         """Its answer in a whole run of the scenario. Unlike for `status`, a partner may have come before it."""
-        return self.usual[-1].answers[0]
+        return self.warm_up_samples[-1].answers[0]
 
     def racers(self, way: Way) -> list["Target"]:
         """Return the different targets that are sent in this way."""
@@ -198,9 +202,9 @@ class Walk:
 
         expected = self._scenario.step(self.step_count)
         is_expected = any(has_label(copy.requests[0].name, target.label) for target in expected)
-        if is_expected and not copy.requests[0].is_safe:
+        if is_expected and not copy.requests[0].is_safe:  # The known step has begun, so we know how many will come.
             await clock.wait_while(lambda: len(copy.requests) < len(expected), timeout_ns=self._client.wait_limit_ns)
-        elif is_expected or not self._scenario.steps:
+        elif is_expected or not self._scenario.steps:  # A GET may be a poll, and the first run knows no steps.
             await self._wait_until_idle(copy)
 
         requests = list(copy.requests)
