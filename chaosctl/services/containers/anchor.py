@@ -27,26 +27,12 @@ NAME_SERVER = "127.0.0.53"
 
 OUR_MARK = 1
 
-# What a process can ask for.
+# A request is one of these bytes. The answer is one byte, with file descriptors attached.
 NEW_SOCKET = b"s"
 LISTENERS = b"l"
 TCP_TABLES = b"t"
 
 ANSWER_TIMEOUT_S = 10.0
-
-# From linux/netlink.h, linux/rtnetlink.h and linux/netfilter/nf_tables.h.
-NETLINK_ROUTE, NETLINK_NETFILTER = 0, 12
-NLM_F_REQUEST, NLM_F_ACK, NLM_F_REPLACE, NLM_F_CREATE = 0x1, 0x4, 0x100, 0x400
-NLA_F_NESTED = 0x8000
-RTM_NEWROUTE, RTA_OIF, RT_TABLE_MAIN, RT_SCOPE_LINK, RTN_UNICAST, RTN_LOCAL = 24, 4, 254, 253, 1, 2
-BATCH_BEGIN, BATCH_END, NFNL_SUBSYS_NFTABLES = 16, 17, 10
-NEW_TABLE, NEW_CHAIN, NEW_RULE = 0xA00, 0xA03, 0xA06
-META_MARK, META_L4PROTO, FIB_ADDRESS_TYPE, FIB_DESTINATION, HOOK_OUTPUT = 3, 16, 3, 2, 3
-EQUAL, NOT_EQUAL = 0, 1
-REGISTER = 1
-
-PRIORITY = -150
-"""Before the engine's own rule for its name server, which has -100."""
 
 
 def new_socket(anchor: str) -> socket.socket:
@@ -56,9 +42,9 @@ def new_socket(anchor: str) -> socket.socket:
 
 
 def listeners(anchor: str) -> tuple[socket.socket, socket.socket]:
-    """Return the sockets at which the redirected connections arrive, and the questions for NAME_SERVER."""
-    connections, questions = _ask(anchor, LISTENERS)
-    return socket.socket(fileno=connections), socket.socket(fileno=questions)
+    """Return the sockets at which the container's redirected connections and its DNS queries arrive."""
+    connections, dns_queries = _ask(anchor, LISTENERS)
+    return socket.socket(fileno=connections), socket.socket(fileno=dns_queries)
 
 
 def tcp_table(anchor: str) -> bytes:
@@ -74,7 +60,7 @@ def _ask(anchor: str, request: bytes) -> list[int]:
         channel.settimeout(ANSWER_TIMEOUT_S)
         channel.connect(anchor)
         channel.send(request)
-        _data, descriptors, _flags, _address = socket.recv_fds(channel, 1, 2)
+        _data, descriptors, _flags, _address = socket.recv_fds(channel, bufsize=1, maxfds=2)
     if not descriptors:
         raise ConnectionError("the anchor sent no socket")
     return descriptors
@@ -88,8 +74,8 @@ def main() -> None:
     _redirect_connections()
     _replace_default_route()
     connections = socket.create_server(("127.0.0.1", PROXY_PORT), backlog=socket.SOMAXCONN)
-    questions = socket.socket(type=socket.SOCK_DGRAM)
-    questions.bind((NAME_SERVER, 53))
+    dns_queries = socket.socket(type=socket.SOCK_DGRAM)
+    dns_queries.bind((NAME_SERVER, 53))
 
     os.umask(0)  # The runner may belong to any user. The folder around the socket is private.
     server = socket.create_server(sys.argv[1], family=socket.AF_UNIX, backlog=socket.SOMAXCONN)
@@ -99,51 +85,79 @@ def main() -> None:
             channel.settimeout(ANSWER_TIMEOUT_S)
             request = channel.recv(1)
             if request == LISTENERS:
-                descriptors = [connections.fileno(), questions.fileno()]
+                descriptors = [connections.fileno(), dns_queries.fileno()]
             elif request == TCP_TABLES:
                 paths = filter(os.path.exists, ("/proc/net/tcp", "/proc/net/tcp6"))
                 descriptors = [stack.enter_context(open(path, "rb")).fileno() for path in paths]
-            else:
+            else:  # NEW_SOCKET
                 marked = stack.enter_context(socket.socket())
                 marked.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, OUR_MARK)
                 descriptors = [marked.fileno()]
             socket.send_fds(channel, [b"."], descriptors)
 
 
+# Changing the network. The image may lack `nft` and `ip`, so we send their messages of netlink(7) ourselves.
+
+# From linux/netlink.h and linux/rtnetlink.h.
+NETLINK_ROUTE, NETLINK_NETFILTER = 0, 12
+NLM_F_REQUEST, NLM_F_ACK, NLM_F_REPLACE, NLM_F_CREATE = 0x1, 0x4, 0x100, 0x400
+NLA_F_NESTED = 0x8000
+RTM_NEWROUTE, RTA_OIF = 24, 4
+RT_TABLE_MAIN, RT_SCOPE_LINK, RTN_UNICAST, RTN_LOCAL = 254, 253, 1, 2
+
+# From linux/netfilter/nfnetlink.h and nf_tables.h: the types of messages, those of attributes, and values.
+BATCH_BEGIN, BATCH_END, NFNL_SUBSYS_NFTABLES = 16, 17, 10
+NEW_TABLE, NEW_CHAIN, NEW_RULE = 0xA00, 0xA03, 0xA06
+TABLE, CHAIN_NAME, CHAIN_HOOK, CHAIN_TYPE = 1, 3, 4, 7
+RULE_CHAIN, RULE_STEPS, LIST_ITEM = 2, 4, 1
+META_MARK, META_L4PROTO = 3, 16
+FIB_ADDRESS_TYPE, FIB_DESTINATION = 3, 2
+EQUAL, NOT_EQUAL = 0, 1
+HOOK_OUTPUT = 3
+REGISTER = 1
+
+PRIORITY = -150
+"""Before the engine's own rule for its name server, which has -100."""
+
+
 def _redirect_connections() -> None:
     """Add this rule of nft(8): `meta l4proto tcp  meta mark != 1  fib daddr type != local  redirect to :15001`.
 
-    The numbers in front of the values are the types of the attributes, in the order of linux/netfilter/nf_tables.h.
+    Each step of a rule loads a value into a register, or uses that value. A comparison that fails ends the rule.
     """
-
-    def step(name: str, *arguments: tuple[int, object]) -> tuple[int, object]:
-        return 1, [(1, name), (2, list(arguments))]
-
-    def compare(operator: int, value: bytes) -> tuple[int, object]:
-        return step("cmp", (1, REGISTER), (2, operator), (3, [(1, value)]))
-
-    def create(message_type: int, *attributes: tuple[int, object]) -> bytes:
-        body = struct.pack(">BBH", socket.AF_INET, 0, 0) + _encode(*attributes)
-        return _message(message_type, NLM_F_ACK | NLM_F_CREATE, body)
-
-    rule = [
-        step("meta", (1, REGISTER), (2, META_L4PROTO)),
-        compare(EQUAL, bytes([socket.IPPROTO_TCP])),
-        step("meta", (1, REGISTER), (2, META_MARK)),
-        compare(NOT_EQUAL, struct.pack("I", OUR_MARK)),
-        step("fib", (1, REGISTER), (2, FIB_ADDRESS_TYPE), (3, FIB_DESTINATION)),
-        compare(NOT_EQUAL, struct.pack("I", RTN_LOCAL)),
-        step("immediate", (1, REGISTER), (2, [(1, struct.pack(">H", PROXY_PORT))])),
-        step("redir", (1, REGISTER)),
+    steps = [
+        _step("meta", META_L4PROTO),
+        _step("cmp", EQUAL, _numbered(bytes([socket.IPPROTO_TCP]))),
+        _step("meta", META_MARK),
+        _step("cmp", NOT_EQUAL, _numbered(struct.pack("I", OUR_MARK))),
+        _step("fib", FIB_ADDRESS_TYPE, FIB_DESTINATION),
+        _step("cmp", NOT_EQUAL, _numbered(struct.pack("I", RTN_LOCAL))),
+        _step("immediate", _numbered(struct.pack(">H", PROXY_PORT))),
+        _step("redir"),
     ]
+    hook = _numbered(HOOK_OUTPUT, PRIORITY)
     changes = [
-        create(NEW_TABLE, (1, "chaosctl")),
-        create(NEW_CHAIN, (1, "chaosctl"), (3, "output"), (4, [(1, HOOK_OUTPUT), (2, PRIORITY)]), (7, "nat")),
-        create(NEW_RULE, (1, "chaosctl"), (2, "output"), (4, rule)),
+        _creation(NEW_TABLE),
+        _creation(NEW_CHAIN, (CHAIN_NAME, "output"), (CHAIN_HOOK, hook), (CHAIN_TYPE, "nat")),
+        _creation(NEW_RULE, (RULE_CHAIN, "output"), (RULE_STEPS, steps)),
     ]
     batch = struct.pack(">BBH", 0, 0, NFNL_SUBSYS_NFTABLES)
     messages = [_message(BATCH_BEGIN, 0, batch), *changes, _message(BATCH_END, 0, batch)]
     _send_to_kernel(NETLINK_NETFILTER, b"".join(messages), len(changes), "redirect connections with nftables")
+
+
+def _step(name: str, *arguments: object) -> tuple[int, object]:
+    return LIST_ITEM, _numbered(name, _numbered(REGISTER, *arguments))
+
+
+def _numbered(*values: object) -> list[tuple[int, object]]:
+    """Return the attributes of an object whose fields have the types 1, 2, 3 and so on, as most in nftables do."""
+    return list(enumerate(values, start=1))
+
+
+def _creation(message_type: int, *attributes: tuple[int, object]) -> bytes:
+    body = struct.pack(">BBH", socket.AF_INET, 0, 0) + _encode((TABLE, "chaosctl"), *attributes)
+    return _message(message_type, NLM_F_ACK | NLM_F_CREATE, body)
 
 
 def _replace_default_route() -> None:
@@ -168,7 +182,7 @@ def _message(message_type: int, flags: int, body: bytes) -> bytes:
 
 
 def _encode(*attributes: tuple[int, object]) -> bytes:
-    """Encode attributes of netlink(7). A value is bytes, a number, a text, or a list of nested attributes."""
+    """Encode pairs of a type and a value. A value is bytes, a number, a text, or a list of nested attributes."""
     data = b""
     for attribute_type, value in attributes:
         flags = 0
