@@ -10,7 +10,7 @@ The modules:
     isolation.py   derives a project that shares nothing with the user's own, and files.py copies its folders
     engine.py      calls the engine, also to crash and pause containers
     cleanup.py     removes what we have created there, however we end
-    project.py     creates the containers of a run
+    project.py     creates the containers of a run, and images.py builds or pulls their images
     proxy.py       carries their traffic, and refuses calls to the outside, whose names name_server.py knows
     container.py   is what an adapter does with its container, and anchor.py is the anchor's program
 """

@@ -11,6 +11,7 @@ because owners may run in containers of their own. The lease is the first thing 
 """
 
 import atexit
+import json
 import os
 import secrets
 import shutil
@@ -19,7 +20,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, partial
@@ -82,6 +83,13 @@ class Owner:
             output += line.decode(errors="replace")
         self._lease = None
         raise RunError(with_last_lines(f"Docker could not start Python in the image {python_image}.", output))
+
+    async def run_compose(self, project: Mapping[str, object], *arguments: str) -> tuple[int, str]:
+        """Run `docker compose` on a project that it reads from stdin, so that the secrets in it never reach a disk."""
+        text = json.dumps(project, ensure_ascii=False).replace("$", "$$")  # Compose must find no variables to fill in.
+        options = ["--file=-", f"--project-directory={self.folder}"]
+        name = f"--project-name={project['name']}"  # COMPOSE_PROJECT_NAME would outrank the name in the file.
+        return await self.run_docker("compose", *options, name, *arguments, stdin=text.encode())
 
     async def run_docker(self, *arguments: str, stdin: bytes = b"") -> tuple[int, str]:
         """Run `docker`, and return its status and output. The clean-up process can end it, so it creates no more."""

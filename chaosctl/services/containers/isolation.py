@@ -1,20 +1,18 @@
 """Derives the project that chaosctl starts from the user's. The two can run side by side, and share nothing.
 
     the user's project                         ours
-    a service with replicas                    one service for each node, and an anchor that has its network
+    a service with replicas                    for each node a container, and an *anchor* that owns its network
     names of containers, networks, volumes     names of our own, also for an external network
     `ports`, `restart`, `labels`, `logging`    none: the runner restarts nodes, and other tools must not find them
     `depends_on`                               none: the runner starts the nodes in that order
     a bind mount                               a copy, if the container could write to it (files.py)
-    `build`                                    an image with a tag of our own
+    `build`                                    an image with a tag of our own (images.py)
 
 Only keys that are known to be harmless are taken over. `unsafe_settings` finds those that reach beyond a project,
 and such a service never gets here.
 """
 
-import hashlib
-import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -58,22 +56,20 @@ class IsolatedProject:
 
     def compose_file(
         self, images: Mapping[str, str], anchor_image: str, socket_source: Path, source_of: Callable[[Mount], Path]
-    ) -> bytes:
-        """Return the project for Compose. `images` is by the user's service, and the sources are for bind mounts."""
+    ) -> Settings:
+        """Return our Compose file. `images` is by the user's service. A *source* is a path as the engine sees it."""
         services = {}
         for node, service in self.services.items():
             mounts = [_bind(source_of(mount), mount.target, is_writable=mount.is_writable) for mount in service.mounts]
             services[node] = self._container(node, images[service.name], mounts)
             services[self.anchor_name(node)] = self._anchor(node, anchor_image, socket_source)
         networks = {"default", *self.original.settings.get("networks", ())}
-        return _encode(
-            {
-                "name": self.name,
-                "services": services,
-                "networks": {name: {"labels": self.labels, "enable_ipv6": False} for name in networks},
-                "volumes": {name: {"labels": self.labels} for name in self.original.settings.get("volumes", ())},
-            }
-        )
+        return {
+            "name": self.name,
+            "services": services,
+            "networks": {name: {"labels": self.labels, "enable_ipv6": False} for name in networks},
+            "volumes": {name: {"labels": self.labels} for name in self.original.settings.get("volumes", ())},
+        }
 
     def _container(self, node: str, image: str, mounts: list[Settings]) -> Settings:
         settings = self.services[node].settings
@@ -122,46 +118,6 @@ class IsolatedProject:
         return next((node for node, service in self.services.items() if service.name == name), name) + colon + mode
 
 
-def image_names(services: Iterable[ComposeService], project: ComposeProject, owner: str) -> dict[str, str]:
-    """Return the image of each service, by its name. Services that have the same `build` share one image of ours."""
-
-    def our_tag(service: ComposeService) -> str:
-        recipe = json.dumps([service.settings["build"], service.settings.get("platform")], sort_keys=True)
-        return f"{owner}:{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
-
-    images = {}
-    for service in services:
-        builder = builder_of(service, project)
-        images[service.name] = our_tag(builder) if builder else service.settings["image"]
-    return images
-
-
-def builder_of(service: ComposeService, project: ComposeProject) -> ComposeService | None:
-    """Return the service whose `build` makes the image of this one, which may be another service."""
-    if "build" in service.settings:
-        return service
-    image = service.settings.get("image", "").removesuffix(":latest")
-    for other in project.services.values():
-        built_image = other.settings.get("image", f"{project.settings['name']}-{other.name}")  # Compose's default.
-        if "build" in other.settings and built_image.removesuffix(":latest") == image:
-            return other
-    return None
-
-
-def build_file(builder: ComposeService, project: ComposeProject, tag: str, labels: Mapping[str, str]) -> bytes:
-    """Return a project that only builds the image of a service, under our tag and none of the user's."""
-    build = {key: value for key, value in builder.settings["build"].items() if key not in ("tags", "cache_to")}
-    service = {"image": tag, "build": build | {"labels": labels}}
-    if "platform" in builder.settings:
-        service["platform"] = builder.settings["platform"]
-    secrets = {
-        name: {key: secret[key] for key in ("file", "environment") if key in secret}
-        for name, secret in project.settings.get("secrets", {}).items()
-        if name in [use["source"] for use in build.get("secrets", ())]
-    }
-    return _encode({"name": tag.partition(":")[0], "services": {builder.name: service}, "secrets": secrets})
-
-
 def _sysctls(service: Settings, *, of_network: bool) -> Settings:
     """Return the kernel settings that belong to the network, and so to the anchor, or else all others."""
     return {name: value for name, value in service.get("sysctls", {}).items() if name.startswith("net.") == of_network}
@@ -169,8 +125,3 @@ def _sysctls(service: Settings, *, of_network: bool) -> Settings:
 
 def _bind(source: Path, target: Path, *, is_writable: bool) -> Settings:
     return {"type": "bind", "source": str(source), "target": str(target), "read_only": not is_writable}
-
-
-def _encode(project: Settings) -> bytes:
-    """Return a Compose file in which Compose finds no variables to fill in."""
-    return json.dumps(project, ensure_ascii=False).replace("$", "$$").encode()

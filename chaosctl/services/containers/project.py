@@ -1,9 +1,8 @@
-"""The containers of one run: builds their images, creates them, and removes them.
+"""Creates the containers of one run, each with the anchor that owns its network (anchor.py), and removes them.
 
 Their adapters start them (container.py). Only a service with `once` has no adapter, so it runs from here.
 """
 
-import re
 import secrets
 import shutil
 from collections.abc import Collection
@@ -15,7 +14,7 @@ import trio
 from msgspec.structs import replace
 
 from chaosctl.experiment.compose.credentials import hide_project_secrets
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Settings, read_project
 from chaosctl.experiment.compose.servers import access_to, data_folders
 from chaosctl.experiment.compose.services import unsafe_settings
 from chaosctl.experiment.model import SystemTable
@@ -29,23 +28,19 @@ from chaosctl.services.containers.engine import (
     with_last_lines,
 )
 from chaosctl.services.containers.files import CopiedFiles
-from chaosctl.services.containers.isolation import IsolatedProject, build_file, builder_of, image_names
+from chaosctl.services.containers.images import image_for_anchors, images_for_services
+from chaosctl.services.containers.isolation import IsolatedProject
 from chaosctl.support import masking, progress
 from chaosctl.support.errors import RunError
 
 PROJECT_LABEL = "chaosctl.project"
-
-ANCHOR_IMAGE = "python:3-alpine"
-"""Pulled only if the engine has no other image of Python."""
-
-RECENT_PYTHON = r"python:(3\.(9|\d\d)|3$|3-|latest|slim|alpine)"
 
 ANCHOR_TIMEOUT_S = 60.0
 POLL_S = 0.02
 
 
 class Containers:
-    """Nothing exists on the engine before `create`. `omitted_folders` are left out of the copies of folders."""
+    """The containers of all nodes, from `create` to `remove`. Their copies of folders lack the `omitted_folders`."""
 
     def __init__(self, system: SystemTable, omitted_folders: list[Path]) -> None:
         self._system = system
@@ -72,14 +67,13 @@ class Containers:
         """Return a service of the project with the variables that the experiment adds. Raises RunError."""
         table = self._system.services[name]
         assert table.container is not None, "loading has given one to each service"
+        file = self._system.compose_files[0]
         if table.container.service not in original.services:
-            raise RunError(f"{self._system.compose_files[0]} no longer has the service {table.container.service}.")
+            raise RunError(f"{file} no longer has the service {table.container.service}.")
         service = original.services[table.container.service]
         # A saved experiment loads without its Compose file, which may have changed since.
         if unsafe := " and ".join(unsafe_settings(service, original)):
-            raise RunError(
-                f"{self._system.compose_files[0]}: {service.name} now {unsafe}, so it could touch real data."
-            )
+            raise RunError(f"{file}: {service.name} now {unsafe}, so it could touch real data.")
         added = masking.expand(({} if table.kind else self._system.environment) | table.environment)
         return replace(service, settings=service.settings | {"environment": service.environment | added})
 
@@ -96,17 +90,16 @@ class Containers:
     # Creating and removing
 
     async def create(self) -> dict[str, dict[str, str]]:
-        """Create all containers and start their anchors. Raises RunError.
-
-        Returns each node's real IP addresses by those that programs may use, such as an `ipv4_address` of the file.
-        """
+        """Create all containers, start their anchors, and return the IP addresses of each node. Raises RunError."""
         with engine_errors("create the containers"):
-            anchor_image = await self._find_anchor_image()
+            anchor_image = await image_for_anchors(self._engine, self._owner)
             await trio.to_thread.run_sync(self._owner.take_lease, self._engine, anchor_image)
-            images = await self._prepare_images()
+            images = await images_for_services(self._engine, self._owner, self.project)
             with progress.step("Creating the containers"):
                 compose_file = await trio.to_thread.run_sync(self._prepare_mounts, images, anchor_image)
-                await self._compose("Compose could not create the containers.", compose_file, "create", "--pull=never")
+                status, output = await self._owner.run_compose(compose_file, "create", "--pull=never")
+                if status:
+                    raise RunError(with_last_lines("Compose could not create the containers.", output))
                 await trio.to_thread.run_sync(self._start_anchors)
                 return {node: await self._wait_for_anchor(node) for node in self.project.services}
 
@@ -116,38 +109,7 @@ class Containers:
             remove_labelled(self._engine, f"{PROJECT_LABEL}={self.project.name}")
         shutil.rmtree(self.project.socket_folder, ignore_errors=True)  # A later run may get the same random name.
 
-    async def _find_anchor_image(self) -> str:
-        tags = [tag for image in self._engine.images("python") for tag in image["RepoTags"] or ()]
-        if usable_tags := [tag for tag in tags if re.match(RECENT_PYTHON, tag)]:
-            return str(usable_tags[0])
-        await self._pull(ANCHOR_IMAGE, "chaosctl itself", platform=None)
-        return ANCHOR_IMAGE
-
-    async def _prepare_images(self) -> dict[str, str]:
-        """Build or pull the images that the engine lacks, and return the image of each service of the project."""
-        original = self.project.original
-        images = image_names(self.project.services.values(), original, self._owner.name)
-        for name, image in images.items():
-            with suppress(OSError):
-                self._engine.inspect_image(image)
-                continue
-            service = original.services[name]
-            if builder := builder_of(service, original):
-                with progress.step(f"Building {builder.name}"):
-                    compose_file = build_file(builder, original, image, self._owner.labels)
-                    await self._compose(f"The build of {builder.name} failed.", compose_file, "build")
-            else:
-                await self._pull(image, name, service.settings.get("platform"))
-        return images
-
-    async def _pull(self, image: str, user: str, platform: str | None) -> None:
-        with progress.step(f"Pulling {image}"):
-            options = [f"--platform={platform}"] if platform else []
-            status, output = await self._owner.run_docker("pull", "--quiet", *options, "--", image)
-        if status:
-            raise RunError(with_last_lines(f"{user} needs the image {image}, and `docker pull` failed.", output))
-
-    def _prepare_mounts(self, images: dict[str, str], anchor_image: str) -> bytes:
+    def _prepare_mounts(self, images: dict[str, str], anchor_image: str) -> Settings:
         """Make the folder for the anchors' sockets and the copies of files, and return the project that uses them."""
         project = self.project
         project.socket_folder.mkdir()
@@ -176,37 +138,25 @@ class Containers:
             self._engine.put_archive(container, "/copies", archive)
         return Path(volume["Mountpoint"])
 
-    async def _compose(self, problem: str, compose_file: bytes, *arguments: str) -> None:
-        """Run Compose on a file that it reads from stdin, so that the secrets in it never reach a disk."""
-        options = ["--file=-", f"--project-directory={self._owner.folder}"]
-        name = f"--project-name={self.project.name}"  # COMPOSE_PROJECT_NAME would outrank the name in the file.
-        status, output = await self._owner.run_docker("compose", *options, name, *arguments, stdin=compose_file)
-        if status:
-            # Without BuildKit, a failed build leaves the container of its last step, which has none of our labels.
-            for container in re.findall(r"---> Running in ([0-9a-f]{12})", output)[-1:]:
-                with suppress(OSError):
-                    self._engine.remove_container(container, v=True)
-            raise RunError(with_last_lines(problem, output))
-
     def _start_anchors(self) -> None:
         for node in self.project.services:
             self._engine.start(self.project.anchor_name(node))
 
     async def _wait_for_anchor(self, node: str) -> dict[str, str]:
-        """Wait until the anchor of a node serves, and return its IP addresses."""
+        """Wait until the anchor of a node serves, and return its real IP address for each that programs may call."""
         name = self.project.anchor_name(node)
         with trio.move_on_after(ANCHOR_TIMEOUT_S):
             while (state := self._engine.inspect_container(name))["State"]["Running"]:
                 if await trio.Path(self.project.anchor_socket(node)).exists():
                     real = [network["IPAddress"] for network in state["NetworkSettings"]["Networks"].values()]
-                    fixed = dict.fromkeys(self.project.services[node].fixed_addresses, real[0])
+                    fixed = dict.fromkeys(self.project.services[node].fixed_addresses, real[0])  # `ipv4_address`.
                     return fixed | {address: address for address in real}
                 await trio.sleep(POLL_S)
-        if state["State"]["Running"]:
-            advice = "With Docker Desktop, run chaosctl in a container: see docs/compose.md."
-            raise RunError(f"The engine does not share {self._owner.folder} with chaosctl. {advice}")
-        log = self._engine.logs(name).decode(errors="replace")
-        raise RunError(with_last_lines(f"The container that holds the network of {node} ended.", log))
+            log = self._engine.logs(name).decode(errors="replace")
+            raise RunError(with_last_lines(f"The container that holds the network of {node} ended.", log))
+        # The anchor runs, but we cannot see its socket.
+        advice = "With Docker Desktop, run chaosctl in a container: see docs/compose.md."
+        raise RunError(f"The engine does not share {self._owner.folder} with chaosctl. {advice}")
 
     # Services with `once`
 
