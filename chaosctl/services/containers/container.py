@@ -4,7 +4,7 @@ The adapter's child is `docker start --attach`, which copies the container's out
 adapter treats it like any program. Signals would reach only that child, so the runner has the engine repeat them.
 
 No port is published. Instead, the adapter listens where a program of this machine would, and passes its own requests
-and queries on through a socket of the anchor:
+and queries on through a socket of the *anchor*, the small container that owns the node's network (anchor.py):
 
     adapter --> inside address of the node --> thread of the adapter --> the container's address and port
 """
@@ -45,7 +45,7 @@ class Container(msgspec.Struct, frozen=True):
     anchor_name: str
     anchor_socket: str
     server_port: int | None = None
-    """Where a server listens, if that is not the first port of its `System`."""
+    """Replaces the first port of a server's `System`: 5433 if the project has moved PostgreSQL away from 5432."""
     login: Login | None = None
     """For a server. The password is still `${NAME}`."""
 
@@ -82,14 +82,6 @@ class AttachedContainer:
     def start_command(self) -> list[str]:
         return ["docker", "start", "--attach", self._container.name]
 
-    def forward_ports(self) -> None:
-        """Listen at the node's inside addresses, and pass all connections on in the background."""
-        for index, (port, address) in enumerate(self._listening.items()):
-            is_first = index == 0
-            real_port = (self._container.server_port or port) if is_first else port
-            listener = socket.create_server(split_address(address), backlog=socket.SOMAXCONN)
-            _in_background(self._accept, listener, real_port)
-
     def terminate(self) -> None:
         """Send the signal that `docker stop` would: SIGTERM, unless the image or the Compose file names another."""
         with suppress(OSError):  # It has just ended.
@@ -117,6 +109,15 @@ class AttachedContainer:
             _docker("wait", self._container.name, timeout_s=MAX_KILL_S)
         except TimeoutError:  # No fault ended the previous adapter: it gave up by itself.
             _docker("kill", self._container.name)
+
+    # Passing the adapter's connections on
+
+    def forward_ports(self) -> None:
+        """Listen at the node's inside addresses, and pass all connections on in the background."""
+        for index, (port, address) in enumerate(self._listening.items()):
+            moved_port = self._container.server_port if index == 0 else None
+            listener = socket.create_server(split_address(address), backlog=socket.SOMAXCONN)
+            _in_background(self._accept, listener, moved_port or port)
 
     def _accept(self, listener: socket.socket, port: int) -> None:
         while True:
