@@ -7,15 +7,16 @@ and the report. So the event is *held* back, and stored until it has been sent:
 - A plain transaction stores its events as rows of the same commit, like an outbox. They are sent afterwards, after a
   restart if necessary.
 - The steps of two-phase commit cannot write rows. Their events, which the role's callback `then` emits, go through an
-  `_IntentLog`.
+  `IntentLog` (intent_log.py).
 
-A `gid` is the global ID of a transaction in two-phase commit.
+A `gid` is the global ID of a transaction in two-phase commit. A `point` names a step, so that an experiment can crash
+the node just before or after it.
 """
 
-from collections.abc import AsyncIterator, Callable, Container, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any, Literal, TypeVar
+from typing import Any, TypeVar
 
 import trio
 
@@ -23,12 +24,11 @@ from chaosctl.node.database import LocalTransaction
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point
-from chaosctl.node.reporter import EVENT_PREFIX, EventBuffer, EventReporter, HeldEvent
+from chaosctl.node.reporter import EVENT_PREFIX, EventBuffer, HeldEvent
 from chaosctl.node.role import WriteCallback
-from chaosctl.node.store import NodeStore
-from chaosctl.node.wire import encode, value_decoder
 from chaosctl.services.backends.connection import Connection, ConnectionLost, Pool, ServerLink
 from chaosctl.services.backends.dialect import Dialect, StatementRejected, load_dialect
+from chaosctl.services.backends.intent_log import IntentLog, Step
 
 T = TypeVar("T")
 
@@ -37,9 +37,6 @@ MAX_TRANSACTIONS = 16
 
 MAX_FINISHERS = 4
 """A separate pool, so that a prepared transaction can finish while all other connections wait for its locks."""
-
-
-Step = Literal["prepared", "committed", "aborted"]
 
 
 class SqlDatabase:
@@ -54,12 +51,14 @@ class SqlDatabase:
         self._clock = incarnation.clock
         self._role = role
         self._lock_timeout = lock_timeout
-        self._intent_log = _IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
+        self._intent_log = IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
 
+        self._sent_event_keys: list[str] = []  # The rows of events that have been sent. The next commit deletes them.
+
+        # The state of two-phase commit.
         self._in_doubt: dict[str, None] = {}  # The gids that are prepared but not finished, as an ordered set.
         self._unconfirmed_prepares: set[str] = set()  # The subset whose PREPARE got no answer.
         self._busy_gids: dict[str, trio.Event] = {}  # Each is set when the statement in progress ends.
-        self._sent_event_keys: list[str] = []  # The next commit deletes these rows.
 
         self._transaction_pool = Pool(self.dialect, self.dialect.ping, MAX_TRANSACTIONS, link)
         self._finisher_pool = Pool(self.dialect, self.dialect.ping, MAX_FINISHERS, link)
@@ -89,43 +88,6 @@ class SqlDatabase:
         finally:
             if not transaction.is_over:
                 await self._roll_back(transaction)
-        await self._points.reach(crash_point.post)
-
-    async def commit_prepared(
-        self, gid: str, point: str = "commit-prepared", then: WriteCallback | None = None
-    ) -> bool:
-        return await self._finish(gid, Point.of(self._role, point), then, commits=True)
-
-    async def rollback_prepared(
-        self, gid: str, point: str = "rollback-prepared", then: WriteCallback | None = None
-    ) -> bool:
-        return await self._finish(gid, Point.of(self._role, point), then, commits=False)
-
-    def prepared(self) -> list[str]:
-        """Return the gids that are in doubt here (prepared, but not yet committed or rolled back), oldest first.
-
-        A gid whose commit or rollback is already running is left out.
-        """
-        return [gid for gid in self._in_doubt if gid not in self._busy_gids]
-
-    async def prepare(self, transaction: "SqlTransaction", point: str, then: WriteCallback | None) -> None:
-        """Make a transaction durable but undecided. Raises RpcError if that fails or the outcome is unknown."""
-        gid = transaction.gid
-        crash_point = Point.of(self._role, point)
-        assert gid is not None, "a transaction that is to be prepared begins with its gid"
-        await self._points.reach(crash_point.pre)
-        if gid in self._in_doubt or gid in self._busy_gids:
-            raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
-
-        with self._marked_busy(gid):
-            held = await self._intent_log.record("prepared", gid, then)
-            await self.call(transaction, self.dialect.put, transaction.writes)
-            await self._send_prepare(transaction, gid, held)
-            transaction.is_over = True
-            # MariaDB lets another connection finish the transaction only after this one has closed.
-            is_usable = not self.dialect.ties_prepared_to_connection
-            self._transaction_pool.release(transaction.connection, is_usable=is_usable)
-            await self._store.sync()
         await self._points.reach(crash_point.post)
 
     async def call(self, transaction: "SqlTransaction", function: Callable[..., T], *arguments: Any) -> T:
@@ -180,15 +142,11 @@ class SqlDatabase:
             why = f"the database was gone before it had committed: {lost}"
             if not event_keys:  # No row can show whether it committed, so the outcome is indeterminate.
                 raise RpcError(ErrorCode.CRASH, why) from lost
-            if not await self._has_committed(event_keys[0]):
+            await self._kill_other_connections()  # The COMMIT may still be running.
+            if event_keys[0] not in await self._read_event_rows():
                 raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, why) from lost
         finally:
             self._transaction_pool.release(transaction.connection, is_usable=is_usable)
-
-    async def _has_committed(self, event_key: str) -> bool:
-        """Resolve a commit whose answer was lost: kill its connection, then look for one of its event rows."""
-        await self._kill_other_connections()
-        return event_key in await self._read_event_rows()
 
     async def _kill_other_connections(self) -> None:
         """End this role's other connections on the server, so that none of their statements takes effect later."""
@@ -201,16 +159,50 @@ class SqlDatabase:
     async def _roll_back(self, transaction: "SqlTransaction") -> None:
         transaction.is_over = True
         connection = transaction.connection
-        was_lost = False
+        is_usable = True
         try:
             if not connection.is_abandoned:
                 await connection.call(self.dialect.rollback)
         except ConnectionLost:  # The server rolls back by itself when a connection ends.
-            was_lost = True
+            is_usable = False
         finally:
-            self._transaction_pool.release(connection, is_usable=not was_lost and not connection.is_abandoned)
+            self._transaction_pool.release(connection, is_usable=is_usable and not connection.is_abandoned)
 
     # Two-phase commit
+
+    async def prepare(self, transaction: "SqlTransaction", point: str, then: WriteCallback | None) -> None:
+        """Make a transaction durable but undecided. Raises RpcError if that fails or the outcome is unknown."""
+        gid = transaction.gid
+        crash_point = Point.of(self._role, point)
+        assert gid is not None, "a transaction that is to be prepared begins with its gid"
+        await self._points.reach(crash_point.pre)
+        if gid in self._in_doubt or gid in self._busy_gids:
+            raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
+
+        with self._marked_busy(gid):
+            held = await self._intent_log.record("prepared", gid, then)
+            await self.call(transaction, self.dialect.put, transaction.writes)
+            await self._send_prepare(transaction, gid, held)
+            transaction.is_over = True
+            # MariaDB lets another connection finish the transaction only after this one has closed.
+            is_usable = not self.dialect.ties_prepared_to_connection
+            self._transaction_pool.release(transaction.connection, is_usable=is_usable)
+            await self._store.sync()
+        await self._points.reach(crash_point.post)
+
+    async def commit_prepared(
+        self, gid: str, point: str = "commit-prepared", then: WriteCallback | None = None
+    ) -> bool:
+        return await self._finish(gid, Point.of(self._role, point), then, commits=True)
+
+    async def rollback_prepared(
+        self, gid: str, point: str = "rollback-prepared", then: WriteCallback | None = None
+    ) -> bool:
+        return await self._finish(gid, Point.of(self._role, point), then, commits=False)
+
+    def prepared(self) -> list[str]:
+        """Return the gids that are prepared, oldest first, without those whose commit or rollback has begun."""
+        return [gid for gid in self._in_doubt if gid not in self._busy_gids]
 
     @contextmanager
     def _marked_busy(self, gid: str) -> Iterator[None]:
@@ -226,8 +218,7 @@ class SqlDatabase:
         """Run PREPARE and send its events.
 
         If the server rejects the statement, nothing is prepared. After a lost connection or a cancellation, the
-        transaction may be prepared and hold locks. So the gid then counts as in doubt, and the role will finish it
-        later.
+        transaction may be prepared and hold locks. So the gid then counts as in doubt, for the role to finish.
         """
         is_outcome_known = False
         try:
@@ -299,63 +290,3 @@ class SqlTransaction(LocalTransaction):
 
     async def committed_rows(self, prefix: str) -> dict[str, bytes]:
         return await self._call(self._dialect.scan, prefix)
-
-
-class _IntentLog:
-    """The entries of one role, which are the keys of the node's store that start with `prefix`.
-
-    Checks must see the event "committed" exactly if the server has committed. But a node can crash between the
-    statement and the event, and a statement such as COMMIT PREPARED cannot store an event. So `SqlDatabase` works in
-    this order:
-
-    1. Write the events to this log, in the node's own store.
-    2. Run the statement.
-    3. Move the events to the node's *outbox*, which sends them to the runner (node/reporter.py).
-       Delete them from the log.
-
-    After a crash, the server's list of prepared transactions shows whether step 2 took effect.
-    """
-
-    def __init__(self, store: NodeStore, events: EventReporter, prefix: str) -> None:
-        self._store = store
-        self._events = events
-        self._prefix = prefix
-
-    async def record(self, step: Step, gid: str, report: WriteCallback | None) -> list[HeldEvent]:
-        """Call `report`, store the events that it emits durably, and return them unsent.
-
-        `report` is the role's callback that emits the events of the step. The role passes it as `then`, because others
-        see its events only after the step. But it runs now, before the step, and its events are held back. The caller
-        sends them once the statement has succeeded.
-        """
-        held = EventBuffer()
-        if report is not None:
-            with self._events.holding(held):
-                report()
-        if held.events:
-            self._store.write(self._key(step, gid), encode(held.events))
-            await self._store.sync()
-        return held.events
-
-    def forget(self, step: Step, gid: str) -> None:
-        """Delete the entry of a step that has ended. The deletion reaches the disk with the next sync."""
-        self._store.write(self._key(step, gid), None)
-
-    async def recover(self, prepared: Container[str]) -> None:
-        """After a restart, send the events of the steps that the server took, and discard the others.
-
-        `prepared` has the gids that the server lists as prepared now.
-        """
-        keys = sorted(key for key in self._store.memory if key.startswith(self._prefix))
-        for key in keys:
-            step, _, gid = key.removeprefix(self._prefix).partition("/")
-            # PREPARE adds a gid to the server's list, and a commit or rollback removes it.
-            was_taken = gid in prepared if step == "prepared" else gid not in prepared
-            if was_taken:
-                decode = value_decoder(list[HeldEvent])
-                self._events.move_to_outbox(decode(self._store.memory[key]))
-            self._store.write(key, None)
-        await self._store.sync()
-
-    def _key(self, step: Step, gid: str) -> str:
-        return f"{self._prefix}{step}/{gid}"
