@@ -5,11 +5,10 @@ cache in memory, and a sync writes all its changes in one Redis transaction. A b
 crashed. The cache is then loaded again, so that the role loses whatever Redis has lost.
 
 A *durable event* is a role's report to the runner that must arrive only if the writes before it are stored. So it is
-held until the next sync, which stores it in the outbox table together with those writes. Then it is sent, and a later
-sync deletes it (the transactional outbox pattern).
+held until the next sync, which stores it in `EVENT_TABLE` together with those writes. Then it moves to the node's
+*outbox*, which sends it to the runner (node/reporter.py), and a later sync deletes it from Redis.
 """
 
-from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
@@ -22,14 +21,8 @@ from chaosctl.node.wire import encode, value_decoder
 from chaosctl.services.backends.connection import RETRY_S, Connection, ConnectionLost
 from chaosctl.services.backends.redis import Client, RedisConnector, translate_errors
 
-OUTBOX_TABLE = "told"
-"""The table of durable events that may not have reached the runner yet."""
-
-UNUSED_ID = b"0-1"
-"""No entry has this id, so deleting it does nothing."""
-
-Entries = dict[str, dict[bytes, bytes]]
-"""Values by key and entry id. A retried write can leave several entries, of which the last counts."""
+EVENT_TABLE = "told"
+"""The table of durable events that the runner may not have yet. "/event/..." is stored as "told/event/..."."""
 
 
 class StreamStore:
@@ -40,7 +33,7 @@ class StreamStore:
         self._incarnation = incarnation
         self._role = role
         self._connection = self._new_connection()
-        self._entries: Entries = {}  # What Redis has.
+        self._entry_ids: dict[str, list[bytes]] = {}  # What Redis has. A retried write can leave several for a key.
         self._cache: dict[str, bytes] = {}  # What the role sees.
         self._dirty: dict[str, bytes | None] = {}  # What the next sync writes. None deletes a key.
         self._sync_lock = trio.Lock()
@@ -49,9 +42,9 @@ class StreamStore:
 
     async def open(self) -> None:
         """Wait for Redis, load its data, and send the events that a crash held back."""
-        await self._load_until_answered()
-        outbox_keys = sorted(key for key in self._entries if key.startswith(f"{OUTBOX_TABLE}/"))
-        events = [HeldEvent(key.removeprefix(OUTBOX_TABLE), self._cache[key]) for key in outbox_keys]
+        await self._load()
+        event_keys = sorted(key for key in self._cache if key.startswith(f"{EVENT_TABLE}/"))
+        events = [HeldEvent(key.removeprefix(EVENT_TABLE), self._cache[key]) for key in event_keys]
         await self._send_events(events)
 
     def put(self, key: str, value: object) -> None:
@@ -84,15 +77,14 @@ class StreamStore:
         # Take both before the first await: other handlers write while we wait for Redis.
         held, self.held = self.held, []
         changes, self._dirty = self._dirty, {}
-        # The key of an event starts with a slash, so "/event/..." becomes "told/event/...".
-        changes |= {OUTBOX_TABLE + key: line for key, line in held}
+        changes |= {EVENT_TABLE + key: line for key, line in held}
         if not changes:
             return
 
         is_written = False
         try:
-            while not is_written:
-                is_written = await self._try_to_write(changes)
+            await self._write_until_answered(changes)
+            is_written = True
         finally:
             if not is_written:  # Cancelled: the next sync writes it.
                 self.held = held + self.held
@@ -103,60 +95,60 @@ class StreamStore:
             await self._send_events(held)
 
     async def _send_events(self, events: list[HeldEvent]) -> None:
-        """Send events of the outbox to the runner, and let the next sync delete them."""
+        """Send stored events to the runner, and let the next sync delete them from Redis."""
         self._incarnation.events.move_to_outbox(events)
         await self._incarnation.store.sync()  # The events leave once the node's own store has synced them.
         for key, _line in events:
-            self._dirty[OUTBOX_TABLE + key] = None
+            self._dirty[EVENT_TABLE + key] = None
 
-    async def _try_to_write(self, changes: dict[str, bytes | None]) -> bool:
-        """Return whether Redis acknowledged the changes. If not, reconnect and reload."""
-        try:
-            await self._write(changes)
-        except ConnectionLost:
-            await self._reconnect()
-            await self._reload(changes)
-            return False
-        return True
+    async def _write_until_answered(self, changes: dict[str, bytes | None]) -> None:
+        while True:
+            try:
+                return await self._write(changes)
+            except ConnectionLost:
+                await self._reconnect()
+                await self._reload(changes)
 
     async def _write(self, changes: dict[str, bytes | None]) -> None:
-        replacements = []
-        for key, value in changes.items():
-            old_ids = list(self._entries.get(key, ()))
-            replacements.append(Change(self._stream_of(key), key, old_ids, value))
+        replacements = [
+            Change(self._stream_of(key), key, self._entry_ids.get(key, []), value) for key, value in changes.items()
+        ]
+        new_ids = await self._connection.call(_replace, replacements)
+        for change, new_id in zip(replacements, new_ids, strict=True):
+            if change.value is None:
+                self._entry_ids.pop(change.key, None)
+            else:
+                self._entry_ids[change.key] = [new_id]
 
-        entry_ids = await self._connection.call(_replace, replacements)
-        for (key, value), entry_id in zip(changes.items(), entry_ids, strict=True):
-            self._entries.pop(key, None)
-            if value is not None:
-                self._entries[key] = {entry_id: value}
+    def _stream_of(self, key: str) -> str:
+        table, _, _rest = key.partition("/")
+        return f"{self._role}.{table}"
 
     # Reading from Redis
 
-    async def _load_until_answered(self) -> None:
+    async def _load(self) -> None:
         """Load the cache, and retry until Redis answers."""
-        while True:
+        entries = None
+        while entries is None:
             try:
-                return await self._load()
+                entries = await self._connection.call(_read_all, f"{self._role}.")
             except ConnectionLost:
                 await self._reconnect()
-
-    async def _load(self) -> None:
-        stream_entries = await self._connection.call(_read_all, self._stream_of(""))
-        entries: defaultdict[str, dict[bytes, bytes]] = defaultdict(dict)
-        for entry_id, key, value in stream_entries:
-            entries[key][entry_id] = value
-        self._entries = dict(entries)
-        self._cache = {entry.key: entry.value for entry in stream_entries}  # The last entry of a key wins.
+        self._cache = {entry.key: entry.value for entry in entries}  # The last entry of a key wins.
+        self._entry_ids = {}
+        for entry in entries:
+            self._entry_ids.setdefault(entry.key, []).append(entry.id)
 
     async def _reload(self, changes: dict[str, bytes | None]) -> None:
         """Load the cache again, and reapply the writes that Redis has not acknowledged."""
-        await self._load_until_answered()
+        await self._load()
         for key, value in (changes | self._dirty).items():
             if value is None:
                 self._cache.pop(key, None)
-            elif not key.startswith(OUTBOX_TABLE):
+            elif not key.startswith(EVENT_TABLE):
                 self._cache[key] = value
+
+    # The connection
 
     async def _reconnect(self) -> None:
         self._replace_connection()
@@ -169,12 +161,11 @@ class StreamStore:
     def _new_connection(self) -> Connection:
         return Connection(self._connector, trio.CapacityLimiter(1))
 
-    def _stream_of(self, key: str) -> str:
-        table, _, _rest = key.partition("/")
-        return f"{self._role}.{table}"
-
 
 # The commands to Redis. They block, and raise ConnectionLost.
+
+UNUSED_ID = b"0-1"
+"""No entry has this id, so deleting it does nothing."""
 
 
 class Change(NamedTuple):

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import pytest
 import trio
 
-from chaosctl.services.backends.stream_store import OUTBOX_TABLE, StreamStore
+from chaosctl.services.backends.stream_store import EVENT_TABLE, StreamStore
 from tests.conftest import HANG_TIMEOUT_S
 from tests.services.backends.fake_node import NODE_ID, Disk, FakeIncarnation, running_node
 from tests.services.backends.redis_process import running_redis
@@ -91,7 +91,7 @@ async def test_an_unsent_event_is_sent_after_a_restart(redis):
         node.store.put("message/1", 1)
         node.emit("moved")
         # The first half of a sync: the event is stored, but the node ends before it sends it.
-        changes = {"message/1": b"1"} | {OUTBOX_TABLE + key: line for key, line in node.store.held}
+        changes = {"message/1": b"1"} | {EVENT_TABLE + key: line for key, line in node.store.held}
         await node.store._write(changes)
         assert node.count_sent("moved") == 0
 
@@ -121,7 +121,7 @@ async def test_a_sync_waits_for_redis_to_restart(redis):
 async def test_a_retried_write_reads_and_deletes_as_one_key(redis):
     async with start_node(redis) as node:
         for _ in range(2):
-            node.store._entries.clear()  # As if the answer to the first had been lost.
+            node.store._entry_ids.clear()  # As if the answer to the first had been lost.
             await node.store._write({"message/1": b"1"})
 
     async with start_node(redis, incarnation=1) as node:
