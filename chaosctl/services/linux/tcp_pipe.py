@@ -7,16 +7,9 @@ to the receiver at that time:
 
 Data, half-closes and resets arrive in order, as over a direct connection. A partition loses no bytes: they are sent
 again until it has healed. Only a reset, or a power cut of the sender, loses them.
-
-A side that has lost power, or that a fault makes forget the connection, sends nothing more. The connection is then
-*half-open*: the other side gets a reset only when it sends something (RFC 9293, section 3.5.1).
-
-A fault can also aim at one message of an application, such as a COMMIT. A `Labeller` finds those messages in the bytes.
-The pipe then splits the bytes in front of that message, so that the earlier ones still arrive on time.
-
-The proxy cannot always tell which node opened a connection. Such a connection gets the faults of every link that it
-may be using. It is *ambiguous* if those faults differ.
 """
+
+from __future__ import annotations
 
 import fcntl
 import math
@@ -56,19 +49,8 @@ At 100 kB/s, a turn is a segment of 5 kB. A segment keeps its arrival time when 
 most two turns ahead. The link is thus back at full speed within 100 ms.
 """
 
-MAX_FLUSH_S = 1.0
-"""How long a reset waits for the receiver to accept earlier data."""
-
-FLUSH_POLL_S = 0.005
-
 KEEP_ALIVE_S = 1.0
 """A socket with keep-alive counts as probing after this time. Its own setting may be two hours, which no run lasts."""
-
-MAX_AMBIGUOUS_CONNECTIONS = 10
-"""With more ambiguous connections than this, the proxy reports that faults hit the wrong links.
-
-A few are normal, because a crash closes a node's sockets before the proxy has found their owner.
-"""
 
 
 class _Flag(Enum):
@@ -82,6 +64,223 @@ class _Flag(Enum):
 
 
 Segment = bytes | _Flag
+
+
+class Pipe:
+    """One direction of a connection. Its methods raise ConnectionResetError to reset the whole connection."""
+
+    def __init__(
+        self,
+        context: ProxyContext,
+        sender: Endpoint,
+        receiver: Endpoint,
+        labelled_connection: LabelledConnection | None,
+        *,
+        from_client: bool,
+    ) -> None:
+        self._context = context
+        self._network = context.run.network
+        self._clock = context.run.clock
+        self._sender = sender
+        self._receiver = receiver
+        self._labelled_connection = labelled_connection
+        self._from_client = from_client
+
+        # If it is unknown which node has connected, there are several links, and the faults of all apply.
+        self._possible_links = [(source, dest) for source in sender.nodes for dest in receiver.nodes]
+        self._power_cuts_at_open = {node: context.run.network.power_cuts[node] for node in sender.nodes}
+
+        # The segments in flight, from `read` to `deliver`. `read` parks while they exceed MAX_IN_FLIGHT_BYTES.
+        self._send_channel, self._receive_channel = trio.open_memory_channel[_InFlight](math.inf)
+        self._in_flight_bytes = 0
+        self._window_waiters = trio.lowlevel.ParkingLot()
+        self._may_count_as_ambiguous = len(sender.nodes) > 1  # Each connection counts only once.
+        self.closed = trio.Event()
+        """Set when the sender's half-close has been delivered."""
+
+    async def handshake(self) -> None:
+        """Wait until the sender's SYN has arrived. Raises ConnectionResetError if the sender has given up meanwhile.
+
+        The sender's `connect` to the proxy succeeds even during a partition, so it may write and close before its SYN
+        "arrives". We tell two cases apart by whether it is still there after `RETRANSMIT_NS`:
+
+        - It waits for an answer, times out and closes. Over a real network it would never have been connected, so we
+          drop its data.
+        - It writes and closes at once. It believes that its data is on the way, so we deliver that after the partition.
+        """
+        has_waited = False
+        if self._is_partitioned():
+            await self._context.sleep(RETRANSMIT_NS)
+            has_waited = self._sender.is_open()
+        await self._wait_for_arrival(_Flag.SYN, await self._send_into_network(_Flag.SYN))
+        if has_waited and not self._sender.is_open():
+            raise ConnectionResetError
+
+    # From the sender
+
+    async def read(self) -> None:
+        """Transmit the sender's data, followed by its close, its reset, or both."""
+        while data := await self._sender.receive():
+            for part in self._split_at_faults(data):
+                if part.ending is not None:
+                    await self._transmit(part.ending)  # Behind the earlier messages, which still arrive.
+                    return
+                await self._transmit_data(part.data, part.messages, part.delay_ns)
+
+        if not self._sender.was_reset:
+            await self._transmit(_Flag.FIN)
+        # After a close, the sender may still read, or it may be gone. We learn that it is gone when the other direction
+        # fails to send to it. Then the receiver gets a reset, as it would over a direct connection.
+        await self._sender.stopped_receiving.wait()
+        await self._transmit(_Flag.RST)
+
+    def _split_at_faults(self, data: bytes) -> list[_Part]:
+        """Split received bytes, so that a new part begins at each message that a fault hits, such as a COMMIT.
+
+        If the bytes hold the messages A, B and C, and a fault delays B, the parts are A and BC. If the fault resets the
+        connection at B, only A is forwarded.
+
+        This method must not await. A message can start a fault that ends at once, and we must ask the network before
+        any other task can end it.
+        """
+        parts = [_Part(data)]
+        if self._labelled_connection is None:
+            return parts
+
+        part_start = 0
+        for message_start, message in self._labelled_connection.read(data, from_client=self._from_client):
+            delay_ns = self._network.intercept(message)
+            if delay_ns != 0:  # None means that the fault ends the connection.
+                boundary = max(message_start, part_start)  # Messages of different AMQP channels may overlap.
+                parts[-1].data = data[part_start:boundary]
+                parts.append(_Part(data[boundary:], delay_ns=delay_ns or 0))
+                part_start = boundary
+            parts[-1].messages.append(message)
+            if delay_ns is None:
+                parts[-1].ending = _Flag.SILENCE if message.is_lost_silently else _Flag.RST
+                break
+        return parts
+
+    async def _transmit_data(self, data: bytes, messages: Sequence[LabelledMessage], delay_ns: int) -> None:
+        """Transmit data in segments. The messages count as part of the last one."""
+        while data:
+            size = await self._wait_for_room()
+            segment, data = data[:size], data[size:]
+            is_last = not data
+            await self._transmit(segment, messages if is_last else (), delay_ns)
+
+    async def _wait_for_room(self) -> int:
+        """Wait until the window and the link have room, and return how many bytes the next segment may have."""
+        while self._in_flight_bytes >= MAX_IN_FLIGHT_BYTES:
+            await self._window_waiters.park()
+        size = MAX_SEGMENT_BYTES
+        for link in self._possible_links:
+            if bandwidth := self._network.bandwidth(*link):
+                size = min(size, math.ceil(bandwidth * TURN_NS / NS_PER_S))
+                # Queue behind the link's other connections, and then wait until it is booked at most one turn ahead.
+                async with self._context.bandwidth_turns[link]:
+                    while self._network.busy_until_ns(*link) > self._clock.now_ns() + TURN_NS:
+                        await self._context.sleep(TURN_NS // 4)
+        return size
+
+    async def _transmit(self, segment: Segment, messages: Sequence[LabelledMessage] = (), delay_ns: int = 0) -> None:
+        self._in_flight_bytes += _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
+        due_ns = await self._send_into_network(segment, messages) + delay_ns
+        self._send_channel.send_nowait(_InFlight(segment, due_ns, messages))
+
+    # To the receiver
+
+    async def deliver(self) -> None:
+        """Hand each segment to the receiver when it arrives, in order."""
+        async for segment, due_ns, messages in self._receive_channel:
+            await self._wait_for_arrival(segment, due_ns)
+            for message in messages:
+                if message.hold is not None:
+                    await message.hold()  # A fault may keep the message back until some condition holds.
+
+            if segment in (_Flag.RST, _Flag.SILENCE):
+                await self._receiver.flush()
+                if segment is _Flag.SILENCE:
+                    server = self._receiver if self._from_client else self._sender
+                    server.has_forgotten.set()
+                raise ConnectionResetError
+            await self._receiver.send(segment)
+            if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
+                for message in messages:
+                    self._labelled_connection.delivered(message)
+            if segment is _Flag.FIN:
+                self.closed.set()
+
+            self._in_flight_bytes -= _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
+            self._window_waiters.unpark()
+
+    async def _wait_for_arrival(self, segment: Segment, due_ns: int) -> None:
+        """Wait until a segment has arrived; one that meets a partition on its way is sent again."""
+        if due_ns > self._clock.now_ns():
+            await self._clock.sleep_until(due_ns)
+        while self._is_partitioned():
+            await self._context.sleep(RETRANSMIT_NS)
+            await self._clock.sleep_until(await self._send_into_network(segment))
+
+    # A side that has lost power, or that a fault makes forget the connection, sends nothing more. The connection is
+    # then *half-open*: the other side gets a reset only when it sends something (RFC 9293, section 3.5.1).
+
+    async def stop_when_forgotten(self) -> None:
+        """End the forwarding when the sender forgets the connection."""
+        await self._sender.has_forgotten.wait()
+        raise ConnectionResetError
+
+    async def wait_while_half_open(self, has_keep_alive: Callable[[Endpoint], Awaitable[bool]]) -> None:
+        """If the receiver has forgotten the connection, wait until bytes, a close or a keep-alive probe reach it."""
+        if not self._receiver.has_forgotten.is_set():
+            return
+        self._receiver.reset()
+        with trio.move_on_after(KEEP_ALIVE_S) as silence:
+            await self._sender.receive()
+        if silence.cancelled_caught and not await has_keep_alive(self._sender):
+            await self._sender.receive()
+        while self._is_partitioned():
+            await self._context.sleep(RETRANSMIT_NS)
+
+    # Asking the network
+
+    async def _send_into_network(self, segment: Segment, messages: Sequence[LabelledMessage] = ()) -> int:
+        """Send a segment until no partition stops it, and return when it arrives. Adds its faults to `messages`."""
+        transits = self._describe_on_each_link(segment)
+        while True:
+            deliveries = [self._network.route(transit, self._clock.now_ns()) for transit in transits]
+            for message in messages:
+                message.faults.update(*(delivery.faults for delivery in deliveries))
+            self._count_if_ambiguous(deliveries)
+            if self._has_sender_lost_power():
+                self._sender.has_forgotten.set()
+                raise ConnectionResetError
+            if any(delivery.dropped == RESET for delivery in deliveries):
+                raise ConnectionResetError
+            # The segment must get through on every possible link, and the slowest one decides when it arrives.
+            if all(delivery.deliver_at for delivery in deliveries):
+                return max(delivery.deliver_at[0] for delivery in deliveries)
+            await self._context.sleep(RETRANSMIT_NS)
+
+    def _count_if_ambiguous(self, deliveries: list[Delivery]) -> None:
+        """Count this connection if its sender is unknown, and the faults differ between the possible senders."""
+        if self._may_count_as_ambiguous and len({delivery.faults for delivery in deliveries}) > 1:
+            self._may_count_as_ambiguous = False
+            self._context.count_ambiguous_connection(self._receiver.nodes[0])
+
+    def _has_sender_lost_power(self) -> bool:
+        """Return whether every node that may be the sender has lost power since the connection opened."""
+        return all(self._network.power_cuts[node] > count for node, count in self._power_cuts_at_open.items())
+
+    def _is_partitioned(self) -> bool:
+        return any(self._network.blocking_fault(transit) is not None for transit in self._describe_on_each_link(b""))
+
+    def _describe_on_each_link(self, segment: Segment) -> list[MessageInTransit]:
+        size = _data_bytes(segment)
+        return [
+            MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=size)
+            for source, dest in self._possible_links
+        ]
 
 
 @dataclass
@@ -104,27 +303,14 @@ class _InFlight(NamedTuple):
     messages: Sequence[LabelledMessage]
 
 
-@dataclass
-class ProxyContext:
-    """What all connections of a proxy share."""
+def _data_bytes(segment: Segment) -> int:
+    return len(segment) if isinstance(segment, bytes) else 0
 
-    run: Run
-    bandwidth_turns: defaultdict[tuple[str, str], trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
-    """For each link whose bandwidth is limited, the lock at which its connections queue."""
-    ambiguous_connections: int = 0
 
-    async def sleep(self, duration_ns: int) -> None:
-        await self.run.clock.sleep_until(self.run.clock.now_ns() + duration_ns)
+MAX_FLUSH_S = 1.0
+"""How long a reset waits for the receiver to accept earlier data."""
 
-    def count_ambiguous_connection(self, node: str) -> None:
-        """Note a connection to a node that met a fault which may have been meant for another sender."""
-        self.ambiguous_connections += 1
-        if self.ambiguous_connections == MAX_AMBIGUOUS_CONNECTIONS + 1:
-            self.run.report(
-                node,
-                "Nodes close connections before chaosctl can tell who opened them, so faults affected other links too. "
-                'Write network = "packets" in [system.service].',
-            )
+FLUSH_POLL_S = 0.005
 
 
 @dataclass(eq=False)
@@ -183,216 +369,32 @@ class Endpoint:
         self.stopped_receiving.set()
 
 
-class Pipe:
-    """One direction of a connection. Its methods raise ConnectionResetError to reset the whole connection."""
+MAX_AMBIGUOUS_CONNECTIONS = 10
+"""With more ambiguous connections than this, the proxy reports that faults hit the wrong links.
 
-    def __init__(
-        self,
-        context: ProxyContext,
-        sender: Endpoint,
-        receiver: Endpoint,
-        labelled_connection: LabelledConnection | None,
-        *,
-        from_client: bool,
-    ) -> None:
-        self._context = context
-        self._network = context.run.network
-        self._clock = context.run.clock
-        self._sender = sender
-        self._receiver = receiver
-        self._labelled_connection = labelled_connection
-        self._from_client = from_client
-
-        # There are several links only if it is unknown which node has connected.
-        self._possible_links = [(source, dest) for source in sender.nodes for dest in receiver.nodes]
-        self._power_cuts_at_open = {node: context.run.network.power_cuts[node] for node in sender.nodes}
-
-        # The segments in flight, from `read` to `deliver`. `read` parks while they exceed MAX_IN_FLIGHT_BYTES.
-        self._send_channel, self._receive_channel = trio.open_memory_channel[_InFlight](math.inf)
-        self._in_flight_bytes = 0
-        self._window_waiters = trio.lowlevel.ParkingLot()
-        self._may_count_as_ambiguous = len(sender.nodes) > 1  # Each connection counts only once.
-        self.closed = trio.Event()
-        """Set when the sender's half-close has been delivered."""
-
-    async def handshake(self) -> None:
-        """Wait until the sender's SYN has arrived. Raises ConnectionResetError if the sender has given up meanwhile.
-
-        The sender's `connect` to the proxy succeeds even during a partition, so it may write and close before its SYN
-        "arrives". There are two cases:
-
-        - It waits for an answer, times out and closes. Over a real network it would never have been connected, so we
-          drop its data.
-        - It writes and closes at once. It believes that its data is on the way, so we deliver that after the partition.
-
-        To tell them apart, we look whether the sender is still there after `RETRANSMIT_NS`.
-        """
-        has_waited = False
-        if self._is_partitioned():
-            await self._context.sleep(RETRANSMIT_NS)
-            has_waited = self._sender.is_open()
-        await self._wait_for_arrival(_Flag.SYN, await self._send_into_network(_Flag.SYN))
-        if has_waited and not self._sender.is_open():
-            raise ConnectionResetError
-
-    async def read(self) -> None:
-        """Transmit the sender's data, followed by its close, its reset, or both."""
-        while data := await self._sender.receive():
-            for part in self._split_at_faults(data):
-                if part.ending is not None:
-                    await self._transmit(part.ending)  # Behind the earlier messages, which still arrive.
-                    return
-                await self._transmit_data(part.data, part.messages, part.delay_ns)
-
-        if not self._sender.was_reset:
-            await self._transmit(_Flag.FIN)
-        # After a close, the sender may still read, or it may be gone. We learn that it is gone when the other direction
-        # fails to send to it. Then the receiver gets a reset, as it would over a direct connection.
-        await self._sender.stopped_receiving.wait()
-        await self._transmit(_Flag.RST)
-
-    async def deliver(self) -> None:
-        """Hand each segment to the receiver when it arrives, in order."""
-        async for segment, due_ns, messages in self._receive_channel:
-            await self._wait_for_arrival(segment, due_ns)
-            for message in messages:
-                if message.hold is not None:
-                    await message.hold()  # A fault may keep the message back until some condition holds.
-
-            if segment in (_Flag.RST, _Flag.SILENCE):
-                await self._receiver.flush()
-                if segment is _Flag.SILENCE:
-                    server = self._receiver if self._from_client else self._sender
-                    server.has_forgotten.set()
-                raise ConnectionResetError
-            await self._receiver.send(segment)
-            if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
-                for message in messages:
-                    self._labelled_connection.delivered(message)
-            if segment is _Flag.FIN:
-                self.closed.set()
-
-            self._in_flight_bytes -= _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
-            self._window_waiters.unpark()
-
-    async def stop_when_forgotten(self) -> None:
-        """End the forwarding when the sender forgets the connection."""
-        await self._sender.has_forgotten.wait()
-        raise ConnectionResetError
-
-    async def wait_while_half_open(self, has_keep_alive: Callable[[Endpoint], Awaitable[bool]]) -> None:
-        """If the receiver has forgotten the connection, wait until bytes, a close or a keep-alive probe reach it."""
-        if not self._receiver.has_forgotten.is_set():
-            return
-        self._receiver.reset()
-        with trio.move_on_after(KEEP_ALIVE_S) as silence:
-            await self._sender.receive()
-        if silence.cancelled_caught and not await has_keep_alive(self._sender):
-            await self._sender.receive()
-        while self._is_partitioned():
-            await self._context.sleep(RETRANSMIT_NS)
-
-    def _split_at_faults(self, data: bytes) -> list[_Part]:
-        """Split received bytes, so that a new part begins at each message that a fault hits.
-
-        If the bytes hold the messages A, B and C, and a fault delays B, the parts are A and BC. If the fault resets the
-        connection at B, only A is forwarded.
-
-        This method must not await. A message can start a fault that ends at once, and we must ask the network before
-        any other task can end it.
-        """
-        parts = [_Part(data)]
-        if self._labelled_connection is None:
-            return parts
-
-        part_start = 0
-        for message_start, message in self._labelled_connection.read(data, from_client=self._from_client):
-            delay_ns = self._network.intercept(message)
-            is_reset = delay_ns is None
-            if is_reset or delay_ns:
-                boundary = max(message_start, part_start)  # Messages of different AMQP channels may overlap.
-                parts[-1].data = data[part_start:boundary]
-                parts.append(_Part(data[boundary:], delay_ns=delay_ns or 0))
-                part_start = boundary
-            parts[-1].messages.append(message)
-            if is_reset:
-                parts[-1].ending = _Flag.SILENCE if message.is_lost_silently else _Flag.RST
-                break
-        return parts
-
-    async def _transmit_data(self, data: bytes, messages: Sequence[LabelledMessage], delay_ns: int) -> None:
-        """Transmit data in segments. The messages count as part of the last one."""
-        while data:
-            size = await self._wait_for_room()
-            segment, data = data[:size], data[size:]
-            is_last = not data
-            await self._transmit(segment, messages if is_last else (), delay_ns)
-
-    async def _wait_for_room(self) -> int:
-        """Wait until the window and the link have room, and return how many bytes the next segment may have."""
-        while self._in_flight_bytes >= MAX_IN_FLIGHT_BYTES:
-            await self._window_waiters.park()
-        size = MAX_SEGMENT_BYTES
-        for link in self._possible_links:
-            if bandwidth := self._network.bandwidth(*link):
-                size = min(size, math.ceil(bandwidth * TURN_NS / NS_PER_S))
-                # Queue behind the link's other connections, and then wait until it is booked at most one turn ahead.
-                async with self._context.bandwidth_turns[link]:
-                    while self._network.busy_until_ns(*link) > self._clock.now_ns() + TURN_NS:
-                        await self._context.sleep(TURN_NS // 4)
-        return size
-
-    async def _transmit(self, segment: Segment, messages: Sequence[LabelledMessage] = (), delay_ns: int = 0) -> None:
-        self._in_flight_bytes += _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
-        due_ns = await self._send_into_network(segment, messages) + delay_ns
-        self._send_channel.send_nowait(_InFlight(segment, due_ns, messages))
-
-    async def _send_into_network(self, segment: Segment, messages: Sequence[LabelledMessage] = ()) -> int:
-        """Send a segment until no partition stops it, and return when it arrives. Adds its faults to `messages`."""
-        transits = self._describe_on_each_link(segment)
-        while True:
-            deliveries = [self._network.route(transit, self._clock.now_ns()) for transit in transits]
-            for message in messages:
-                message.faults.update(*(delivery.faults for delivery in deliveries))
-            self._count_if_ambiguous(deliveries)
-            if self._has_sender_lost_power():
-                self._sender.has_forgotten.set()
-                raise ConnectionResetError
-            if any(delivery.dropped == RESET for delivery in deliveries):
-                raise ConnectionResetError
-            # The segment must get through on every possible link, and the slowest one decides when it arrives.
-            if all(delivery.deliver_at for delivery in deliveries):
-                return max(delivery.deliver_at[0] for delivery in deliveries)
-            await self._context.sleep(RETRANSMIT_NS)
-
-    async def _wait_for_arrival(self, segment: Segment, due_ns: int) -> None:
-        """Wait until a segment has arrived; one that meets a partition on its way is sent again."""
-        if due_ns > self._clock.now_ns():
-            await self._clock.sleep_until(due_ns)
-        while self._is_partitioned():
-            await self._context.sleep(RETRANSMIT_NS)
-            await self._clock.sleep_until(await self._send_into_network(segment))
-
-    def _count_if_ambiguous(self, deliveries: list[Delivery]) -> None:
-        """Count this connection if its sender is unknown, and the faults differ between the possible senders."""
-        if self._may_count_as_ambiguous and len({delivery.faults for delivery in deliveries}) > 1:
-            self._may_count_as_ambiguous = False
-            self._context.count_ambiguous_connection(self._receiver.nodes[0])
-
-    def _has_sender_lost_power(self) -> bool:
-        """Return whether every node that may be the sender has lost power since the connection opened."""
-        return all(self._network.power_cuts[node] > count for node, count in self._power_cuts_at_open.items())
-
-    def _is_partitioned(self) -> bool:
-        return any(self._network.blocking_fault(transit) is not None for transit in self._describe_on_each_link(b""))
-
-    def _describe_on_each_link(self, segment: Segment) -> list[MessageInTransit]:
-        size = _data_bytes(segment)
-        return [
-            MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=size)
-            for source, dest in self._possible_links
-        ]
+A connection is *ambiguous* if we cannot tell which node opened it, and the faults differ between the possible links.
+A few are normal, because a crash closes a node's sockets before the proxy has found their owner.
+"""
 
 
-def _data_bytes(segment: Segment) -> int:
-    return len(segment) if isinstance(segment, bytes) else 0
+@dataclass
+class ProxyContext:
+    """What all connections of a proxy share."""
+
+    run: Run
+    bandwidth_turns: defaultdict[tuple[str, str], trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
+    """For each link whose bandwidth is limited, the lock at which its connections queue."""
+    ambiguous_connections: int = 0
+
+    async def sleep(self, duration_ns: int) -> None:
+        await self.run.clock.sleep_until(self.run.clock.now_ns() + duration_ns)
+
+    def count_ambiguous_connection(self, node: str) -> None:
+        """Note a connection to a node that met a fault which may have been meant for another sender."""
+        self.ambiguous_connections += 1
+        if self.ambiguous_connections == MAX_AMBIGUOUS_CONNECTIONS + 1:
+            self.run.report(
+                node,
+                "Nodes close connections before chaosctl can tell who opened them, so faults affected other links too. "
+                'Write network = "packets" in [system.service].',
+            )
