@@ -1,10 +1,11 @@
 """A carrier moves the traffic between real programs, and applies faults to it.
 
-There are two: `TcpProxy` forwards byte streams, also for containers, and `PacketNetwork` forwards IP packets. Both
-get a `Run`, whose parts are declared here because this package cannot import the runner.
+There are three. `TcpProxy` forwards byte streams between programs of this machine, and `ContainerProxy` between
+containers. `PacketNetwork` forwards IP packets. Each gets a `Run`, whose parts are declared here because this package
+cannot import the runner.
 
 A *label* names a message inside a byte stream by what it does, such as "COMMIT (INSERT orders)". An experiment can aim
-a fault at a label, or start a fault when such a message passes. Only `TcpProxy` uses labels.
+a fault at a label, or start a fault when such a message passes. Only the two proxies use labels.
 """
 
 from abc import ABC, abstractmethod
