@@ -1,13 +1,15 @@
 """Reads the rows of a SQL database that have changed since the last reading, without changing the database.
 
-A search reads all tables several times per trial, and they may be large. So the server sorts the rows of each table
+The runner compares the tables again and again, and they may be large. So the server sorts the rows of each table
 into *parts*, and computes a fingerprint of each part. Only the rows of the parts with a new fingerprint are fetched.
 
 The runner keeps the rows, because a crash of the server also ends its adapter. A new adapter reads everything again.
 
 A *cell* is a value as the comparison needs it: NULL, a number, or a word such as "paid". Any other value, such as a
-name or a token, is replaced by a digest. So little of the data can reach a report.
+name or a password, is replaced by a digest. So little of the data can reach a report.
 """
+
+from __future__ import annotations
 
 import re
 import zlib
@@ -22,11 +24,6 @@ PART_COUNT = 512
 
 MAX_ROWS = 1_000_000
 """A table with more rows is left out. Each reading scans it, and the runner would keep all of it in memory."""
-
-MAX_TRANSACTION = timedelta(seconds=30)
-"""MariaDB may date a write at the start of its transaction, so we look this much further back."""
-
-BEGIN_READING = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
 
 DIGEST_MARK = "#"
 TIME = f"{DIGEST_MARK}time"
@@ -50,11 +47,117 @@ class TablesReading(msgspec.Struct):
     """The answer to a `TablesQuery`."""
 
     token: str
-    """Names this reading in the next query."""
+    """A random name of this reading. The next query repeats it, to get only what has changed since."""
     is_whole: bool
     """Whether it has all rows, and not only the parts that have changed."""
     tables: dict[str, TableRows]
     too_large: list[str]
+
+
+class TableReader:
+    """Reads one database, through any connection of Python's DB-API."""
+
+    def __init__(self, scanner_class: type[Scanner]) -> None:
+        self._scanner_class = scanner_class
+        self._scanner = scanner_class()
+        self._token = ""  # That of the last reading.
+        self._tables: list[_Table] = []
+        self._fingerprints: dict[str, Fingerprints] = {}
+        self._too_large: list[str] = []
+
+    def read(self, connection: Any, after: str) -> TablesReading:
+        """Return what has changed since the reading with the token `after`, or everything if that was not the last."""
+        is_whole = not after or after != self._token
+        self._token = ""  # If this reading fails halfway, the next one is whole.
+        with connection.cursor() as cursor:
+            cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY")
+            if is_whole:
+                self._scanner = self._scanner_class()
+                self._tables = self._list_tables(cursor)
+                self._fingerprints = {}
+            changed = self._read_changes(cursor)
+        connection.commit()
+        self._token = uuid4().hex
+        return TablesReading(self._token, is_whole, changed, self._too_large)
+
+    def _read_changes(self, cursor: Any) -> dict[str, TableRows]:
+        changed = {}
+        touched = self._scanner.touched(cursor, list(self._tables))
+        for table, new in zip(touched, self._read_fingerprints(cursor, touched), strict=True):
+            old = self._fingerprints.get(table.name)
+            self._fingerprints[table.name] = new
+            if old is None and sum(part.row_count for part in new.values()) > MAX_ROWS:
+                self._tables.remove(table)
+                self._too_large.append(table.name)
+            elif old != new:
+                changed[table.name] = self._fetch(cursor, table, old or {}, new)
+        return changed
+
+    def _list_tables(self, cursor: Any) -> list[_Table]:
+        tables: dict[str, _Table] = {}
+        cursor.execute(self._scanner.columns_sql)
+        for name, source, column, is_key in cursor.fetchall():
+            table = tables.setdefault(name, _Table(name, source, [], []))
+            if is_key:
+                table.key.append(len(table.columns))
+            table.columns.append(column)
+        return list(tables.values())
+
+    def _read_fingerprints(self, cursor: Any, tables: list[_Table]) -> list[Fingerprints]:
+        """Return the fingerprints of each table, all from one statement."""
+        if not tables:
+            return []
+        selects = (
+            f"SELECT {number}, {self._scanner.part_sql(table)}, count(*), sum({self._scanner.version_sql(table)}) "  # noqa: S608 - quoted names.
+            f"FROM {table.source} GROUP BY 2"
+            for number, table in enumerate(tables)
+        )
+        cursor.execute(" UNION ALL ".join(selects))
+        fingerprints: list[Fingerprints] = [{} for _ in tables]
+        for number, part, row_count, sum_of_versions in cursor.fetchall():
+            fingerprints[number][part] = _Fingerprint(row_count, sum_of_versions)
+        return fingerprints
+
+    def _fetch(self, cursor: Any, table: _Table, old: Fingerprints, new: Fingerprints) -> TableRows:
+        parts = {part for part in old.keys() | new.keys() if old.get(part) != new.get(part)}
+        rows = TableRows(table.columns, {part: [] for part in parts})
+        if parts:
+            part = self._scanner.part_sql(table)
+            numbers = ", ".join(map(str, parts))
+            cursor.execute(f"SELECT {part}, t.* FROM {table.source} t WHERE ({part}) IN ({numbers})")  # noqa: S608 - as above.
+            for number, *values in cursor.fetchall():
+                key = [values[position] for position in table.key] or values
+                rows.parts[number].append((repr(key), [_cell(value) for value in values]))
+        return rows
+
+
+class _Fingerprint(NamedTuple):
+    row_count: int
+    sum_of_versions: object
+
+
+Fingerprints = dict[int, _Fingerprint]
+"""Those of one table, by part."""
+
+
+def _cell(value: object) -> Cell:
+    if value is None:
+        return None
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, int | float | Decimal) and abs(float(value)) < 2**53:  # That excludes NaN too.
+        return float(value)
+    if isinstance(value, date | time):
+        return TIME
+    if isinstance(value, str) and _WORD.fullmatch(value):
+        return value
+    return f"{DIGEST_MARK}{zlib.crc32(repr(value).encode(errors='replace')):x}"
+
+
+# The SQL for each kind of server.
+
+MAX_TRANSACTION = timedelta(seconds=30)
+"""MariaDB may date a write at the start of its transaction, so we look this much further back."""
 
 
 class _Table(NamedTuple):
@@ -70,13 +173,13 @@ class _Table(NamedTuple):
 class Scanner(Protocol):
     """How one kind of server shows that rows have changed."""
 
-    columns: str
+    columns_sql: str
     """Lists the name of each table, its quoted name, each column, and whether that is in the primary key."""
 
-    def part(self, table: _Table) -> str:
+    def part_sql(self, table: _Table) -> str:
         """Return the expression for the number of a row's part."""
 
-    def version(self, table: _Table) -> str:
+    def version_sql(self, table: _Table) -> str:
         """Return an expression for a number that changes with the row."""
 
     def touched(self, cursor: Any, tables: list[_Table]) -> list[_Table]:
@@ -86,7 +189,7 @@ class Scanner(Protocol):
 class PostgreSqlScanner:
     """An update writes a new version of the row, which has another place (`ctid`) or another transaction (`xmin`)."""
 
-    columns = """
+    columns_sql = """
         SELECT CASE WHEN pg_table_is_visible(c.oid) THEN relname::text ELSE nspname || '.' || relname END,
             c.oid::regclass::text, attname::text, coalesce(attnum = ANY(indkey), false)
         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_attribute ON attrelid = c.oid
@@ -97,10 +200,10 @@ class PostgreSqlScanner:
         ORDER BY c.oid, attnum"""
     _last_snapshot: str | None = None
 
-    def part(self, table: _Table) -> str:  # noqa: ARG002 - the same for all.
+    def part_sql(self, table: _Table) -> str:  # noqa: ARG002 - the same for all.
         return f"hashtid(ctid) & {PART_COUNT - 1}"
 
-    def version(self, table: _Table) -> str:  # noqa: ARG002
+    def version_sql(self, table: _Table) -> str:  # noqa: ARG002
         # `age` counts from the present, so the difference of two is constant. Casting `xmin` would be much slower.
         return "hashtid(ctid)::bigint + hashint4(age(xmin) - (SELECT age('3'::xid)))"
 
@@ -115,7 +218,7 @@ class PostgreSqlScanner:
 class MariaDbScanner:
     """Rows have no version, so the fingerprint is a checksum of all their values."""
 
-    columns = """
+    columns_sql = """
         SELECT table_name, CONCAT('`', REPLACE(table_name, '`', '``'), '`'), column_name, column_key = 'PRI'
         FROM information_schema.columns
         WHERE table_schema = DATABASE() AND table_name IN (
@@ -125,11 +228,11 @@ class MariaDbScanner:
     _last_asked: datetime | None = None
     """On the server's clock."""
 
-    def part(self, table: _Table) -> str:
+    def part_sql(self, table: _Table) -> str:
         key = [table.columns[position] for position in table.key]
         return f"{self._checksum(key or table.columns)} & {PART_COUNT - 1}"
 
-    def version(self, table: _Table) -> str:
+    def version_sql(self, table: _Table) -> str:
         return self._checksum(table.columns)
 
     def touched(self, cursor: Any, tables: list[_Table]) -> list[_Table]:
@@ -149,102 +252,3 @@ class MariaDbScanner:
     def _checksum(self, columns: list[str]) -> str:
         names = ("`{}`".format(column.replace("`", "``")) for column in columns)
         return "CRC32(CONCAT_WS(',', {}))".format(", ".join(f"IFNULL(CAST({name} AS BINARY), 0xFF)" for name in names))
-
-
-class _Fingerprint(NamedTuple):
-    row_count: int
-    sum_of_versions: object
-
-
-Fingerprints = dict[int, _Fingerprint]
-"""Those of one table, by part."""
-
-
-class TableReader:
-    """Reads one database, through any connection of Python's DB-API."""
-
-    def __init__(self, scanner_class: type[Scanner]) -> None:
-        self._scanner_class = scanner_class
-        self._scanner = scanner_class()
-        self._token = ""  # That of the last reading.
-        self._tables: list[_Table] = []
-        self._fingerprints: dict[str, Fingerprints] = {}
-        self._too_large: list[str] = []
-
-    def read(self, connection: Any, after: str) -> TablesReading:
-        """Return what has changed since the reading with the token `after`, or everything if that was not the last."""
-        is_whole = not after or after != self._token
-        self._token = ""  # If this reading fails halfway, the next one is whole.
-        with connection.cursor() as cursor:
-            cursor.execute(BEGIN_READING)
-            if is_whole:
-                self._scanner = self._scanner_class()
-                self._tables = self._list_tables(cursor)
-                self._fingerprints = {}
-            changed = {}
-            touched = self._scanner.touched(cursor, list(self._tables))
-            for table, new in zip(touched, self._read_fingerprints(cursor, touched), strict=True):
-                old = self._fingerprints.get(table.name)
-                self._fingerprints[table.name] = new
-                if old is None and sum(part.row_count for part in new.values()) > MAX_ROWS:
-                    self._tables.remove(table)
-                    self._too_large.append(table.name)
-                elif old != new:
-                    changed[table.name] = self._fetch(cursor, table, _differing_parts(old or {}, new))
-        connection.commit()
-        self._token = uuid4().hex
-        return TablesReading(self._token, is_whole, changed, self._too_large)
-
-    def _list_tables(self, cursor: Any) -> list[_Table]:
-        tables: dict[str, _Table] = {}
-        cursor.execute(self._scanner.columns)
-        for name, source, column, is_key in cursor.fetchall():
-            table = tables.setdefault(name, _Table(name, source, [], []))
-            if is_key:
-                table.key.append(len(table.columns))
-            table.columns.append(column)
-        return list(tables.values())
-
-    def _read_fingerprints(self, cursor: Any, tables: list[_Table]) -> list[Fingerprints]:
-        """Return the fingerprints of each table, all from one statement."""
-        if not tables:
-            return []
-        selects = (
-            f"SELECT {number}, {self._scanner.part(table)}, count(*), sum({self._scanner.version(table)}) "  # noqa: S608 - quoted names.
-            f"FROM {table.source} GROUP BY 2"
-            for number, table in enumerate(tables)
-        )
-        cursor.execute(" UNION ALL ".join(selects))
-        fingerprints: list[Fingerprints] = [{} for _ in tables]
-        for number, part, row_count, sum_of_versions in cursor.fetchall():
-            fingerprints[number][part] = _Fingerprint(row_count, sum_of_versions)
-        return fingerprints
-
-    def _fetch(self, cursor: Any, table: _Table, parts: set[int]) -> TableRows:
-        rows = TableRows(table.columns, {part: [] for part in parts})
-        if parts:
-            part = self._scanner.part(table)
-            numbers = ", ".join(map(str, parts))
-            cursor.execute(f"SELECT {part}, t.* FROM {table.source} t WHERE ({part}) IN ({numbers})")  # noqa: S608 - as above.
-            for number, *values in cursor.fetchall():
-                key = [values[position] for position in table.key] or values
-                rows.parts[number].append((repr(key), [_cell(value) for value in values]))
-        return rows
-
-
-def _differing_parts(old: Fingerprints, new: Fingerprints) -> set[int]:
-    return {part for part in old.keys() | new.keys() if old.get(part) != new.get(part)}
-
-
-def _cell(value: object) -> Cell:
-    if value is None:
-        return None
-    if isinstance(value, bool):
-        return str(value).lower()
-    if isinstance(value, int | float | Decimal) and abs(float(value)) < 2**53:  # That excludes NaN too.
-        return float(value)
-    if isinstance(value, date | time):
-        return TIME
-    if isinstance(value, str) and _WORD.fullmatch(value):
-        return value
-    return f"{DIGEST_MARK}{zlib.crc32(repr(value).encode(errors='replace')):x}"
