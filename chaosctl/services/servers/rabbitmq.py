@@ -30,35 +30,10 @@ PEER_PORT = 25672
 EPMD_PORT = 4369
 """Erlang's port mapper, which tells other nodes where this one listens."""
 
-PERSISTENT = 2
-"""The delivery mode of a message that the broker writes to its disk."""
-
-NO_PLUGINS = "[]."
-"""The content of the file that lists the enabled plugins: an empty Erlang list."""
-
 QUEUE_NAME = "queue"
 
 NET_TICK_S = 8
 """Erlang's net_ticktime. A node counts as down after 75 % to 125 % of this time without traffic."""
-
-CLUSTER_COOKIE = "chaosctl"
-"""The shared secret with which nodes admit each other. A server without a cluster makes a random one in its HOME."""
-
-CLUSTER_ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {NET_TICK_S} -setcookie {CLUSTER_COOKIE}"
-"""One scheduler thread (+S), the tick time, and the cookie."""
-
-STANDALONE_ERLANG_FLAGS = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
-"""Few threads and no busy waiting: the server shares its CPUs with the application."""
-
-EVALUATE_IN_CONTAINER = 'code=$(cat); echo "$code" | erl_call -sname rabbit -R -e || rabbitmqctl eval "$code"'
-"""rabbitmqctl needs a second for each query. It serves if the image lacks erl_call, or the node has another name."""
-
-LIST_QUEUES_IN_ERLANG = """
-Queues = rabbit_amqqueue:info_all(<<VIRTUAL_HOST>>, [name, messages]),
-Lengths = [{Name, Length} || [{name, {resource, _, queue, Name}}, {messages, Length}] <- Queues],
-base64:encode_to_string(iolist_to_binary(rabbit_json:encode(maps:from_list(Lengths)))).
-"""
-"""What `rabbitmqctl list_queues` asks, without the start of a second Erlang VM. Base64 avoids Erlang's escapes."""
 
 
 class RabbitMqOptions(SystemOptions, frozen=True):
@@ -97,12 +72,20 @@ class RabbitMq(System):
     def _login(self) -> Login:
         return self.node.login or Login("guest", "guest", "/")
 
+    @classmethod
+    def version(cls) -> str:
+        """Read the version from the installation path, because running the program would start a server."""
+        match = VERSION_PATTERN.search(str(_server_program()))
+        return match[0] if match else ""
+
+    # Starting a node, in a cluster or alone
+
     def start(self) -> list[list[str]]:
         """Return the command of a node. The nodes form a cluster at their first start."""
         folder = Path(self.node.folder)
         self._is_first_start = not (folder / "rabbitmq.conf").exists()
         if self._is_first_start:
-            (folder / "plugins").write_text(NO_PLUGINS)
+            (folder / "plugins").write_text("[].")  # None is enabled: this is an empty Erlang list.
             (folder / "definitions.json").write_text(json.dumps(_definitions()))
             (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines()) + "\n")
         variables = self._cluster_variables() if self._has_cluster else self._standalone_variables()
@@ -152,6 +135,8 @@ class RabbitMq(System):
         host = split_address(self.node.address(PEER_PORT, node)).host
         return f"rabbit@{host}"
 
+    # The clients' queue
+
     def connect(self) -> "Channel":
         """Return a channel on which this node confirms messages."""
         from amqp import Connection  # noqa: PLC0415 - an optional dependency.
@@ -189,7 +174,7 @@ class RabbitMq(System):
         """Publish a message, and wait until the queue has confirmed it."""
         from amqp import Message  # noqa: PLC0415
 
-        message = Message(json.dumps(value), delivery_mode=PERSISTENT)
+        message = Message(json.dumps(value), delivery_mode=2)  # Persistent: the broker writes it to its disk.
         # Without `mandatory`, RabbitMQ also confirms messages that reach no queue.
         client.basic_publish_confirm(message, routing_key=QUEUE_NAME, mandatory=True, confirm_timeout=self.timeout)
 
@@ -197,6 +182,8 @@ class RabbitMq(System):
         """Return the next message; None if there is none."""
         message = client.basic_get(QUEUE_NAME, no_ack=True)
         return None if message is None else json.loads(message.body)
+
+    # The queues of an application. AMQP cannot list them, so we evaluate Erlang code in the server.
 
     def query(self, client: "Channel", query: QueueQuery | BacklogQuery) -> list[object]:  # noqa: ARG002 - AMQP cannot answer it.
         lengths = self._queue_lengths()
@@ -233,11 +220,25 @@ class RabbitMq(System):
             erlang_node = ["-address", f"127.0.0.1:{port}"]  # It finds the cookie in the server's HOME.
         return [find_program("erl_call"), *erlang_node, "-R", "-e"]
 
-    @classmethod
-    def version(cls) -> str:
-        """Read the version from the installation path, because running the program would start a server."""
-        match = VERSION_PATTERN.search(str(_server_program()))
-        return match[0] if match else ""
+
+CLUSTER_COOKIE = "chaosctl"
+"""The shared secret with which nodes admit each other. A server without a cluster makes a random one in its HOME."""
+
+CLUSTER_ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {NET_TICK_S} -setcookie {CLUSTER_COOKIE}"
+"""One scheduler thread (+S), the tick time, and the cookie."""
+
+STANDALONE_ERLANG_FLAGS = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
+"""Few threads and no busy waiting: the server shares its CPUs with the application."""
+
+EVALUATE_IN_CONTAINER = 'code=$(cat); echo "$code" | erl_call -sname rabbit -R -e || rabbitmqctl eval "$code"'
+"""rabbitmqctl needs a second for each query. It serves if the image lacks erl_call, or the node has another name."""
+
+LIST_QUEUES_IN_ERLANG = """
+Queues = rabbit_amqqueue:info_all(<<VIRTUAL_HOST>>, [name, messages]),
+Lengths = [{Name, Length} || [{name, {resource, _, queue, Name}}, {messages, Length}] <- Queues],
+base64:encode_to_string(iolist_to_binary(rabbit_json:encode(maps:from_list(Lengths)))).
+"""
+"""What `rabbitmqctl list_queues` asks, without the start of a second Erlang VM. Base64 avoids Erlang's escapes."""
 
 
 def _folder_variables(folder: Path) -> dict[str, str]:
