@@ -1,13 +1,13 @@
 """Calls the methods of a `System` for one node: it keeps the clients, and decides what each exception means.
 
-A `System` is built in, or the user writes it in a Python file, the *description*. The adapter of each node reads its
-`Instructions`, and makes all calls through a `SystemDriver`.
+A `System` is built in, or the user writes it in a Python file. The adapter of each node reads its `Instructions`, and
+makes all calls through a `SystemDriver`.
 
 A *client* is what `System.connect` returns, such as a database connection. Clients are reused until a call fails.
 
     the method raises         which means
     Refused                   the operation certainly failed
-    a programming error       the description is wrong, so the run ends without a verdict
+    a programming error       the user's file is wrong, so the run ends without a verdict
     any other exception       the operation is indeterminate: it may have happened. Its client is dropped
 """
 
@@ -31,14 +31,11 @@ from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode,
 from chaosctl.support.masking import expand, mask
 from chaosctl.support.user_code import is_user_file
 
-INSTRUCTIONS_FILE = "service.json"
-"""The instructions for a node's adapter, beside the node's data folder."""
-
 PROGRAMMING_ERRORS = (NameError, ImportError, NotImplementedError, SyntaxError)
 """Exceptions that no fault causes."""
 
 PROGRAMMING_ERRORS_IN_USER_FILE = (AttributeError, TypeError, LookupError, ArithmeticError)
-"""Exceptions that count as programming errors only if a line of the description raises them.
+"""Exceptions that count as programming errors only if a line of the user's file raises them.
 
 The client library of a database may raise them too when a fault breaks its connection.
 """
@@ -53,57 +50,10 @@ Method = Callable[..., Any]
 """A bound method of the `System`."""
 
 
-class ServerRecipe(msgspec.Struct, tag=True):
-    """A service with a `kind`: the name of a built-in server, or the path of the user's description."""
-
-    kind: str
-    options: dict[str, Any]
-    """The fields of the class's `Options`. Secrets are still `${NAME}`."""
-
-    def load(self) -> tuple[type[System], dict[str, Any]]:
-        """Return the class, and its options with the secrets."""
-        return load_system(self.kind), expand(self.options)
-
-
-class ProgramRecipe(msgspec.Struct, tag=True):
-    """A service that is the user's program."""
-
-    options: dict[str, Any]
-    """The fields of `ProgramOptions`. Secrets are still `${NAME}`."""
-    has_effects: bool = False
-    """Whether operations have any name and return their ID. Otherwise they are those of a standard workload."""
-
-    def load(self) -> tuple[type[System], dict[str, Any]]:
-        """Return the class, and its options with the secrets."""
-        from chaosctl.services.adapter import program  # noqa: PLC0415 - servers need no HTTP library.
-
-        # The options are templates, so braces in a secret must be escaped. Otherwise they would be placeholders.
-        options = expand(self.options, as_literal)
-        return program.ProgramWithEffects if self.has_effects else program.Program, options
-
-
-class Instructions(msgspec.Struct):
-    """How to start and use one node. Times are in seconds."""
-
-    recipe: ServerRecipe | ProgramRecipe
-    node: ServerNode
-    namespaces: list[str]
-    """Paths of the namespaces to enter, if the node has a network of its own."""
-    start_timeout: float
-    timeout: float
-    """How long a client waits for an answer."""
-    has_leader: bool = False
-    """Whether the adapter polls `System.term_led`."""
-
-    def write(self, data_folder: Path) -> None:
-        """Write the file that the adapter of the node with this data folder reads when it starts."""
-        (data_folder.parent / INSTRUCTIONS_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(self)))
-
-
 class SystemDriver:
     """Calls a System from any thread. On a programming error in the user's file, it calls `abort` with a message."""
 
-    def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
+    def __init__(self, instructions: "Instructions", abort: Callable[[str], NoReturn] = sys.exit) -> None:
         system_class, written_options = instructions.recipe.load()
         options = msgspec.convert(written_options, system_class.Options)
         node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
@@ -115,8 +65,8 @@ class SystemDriver:
         self._lock = threading.Lock()
         self._abort = abort
         self.container = AttachedContainer(node.container, node.listening, abort) if node.container else None
-        is_description = isinstance(instructions.recipe, ServerRecipe) and is_user_file(instructions.recipe.kind)
-        self._user_file = inspect.getfile(system_class) if is_description else None
+        is_from_user = isinstance(instructions.recipe, ServerRecipe) and is_user_file(instructions.recipe.kind)
+        self._user_file = inspect.getfile(system_class) if is_from_user else None
         with self._classifying_errors(system_class.__init__, always_abort=True):
             self.system = system_class(node, options, instructions.timeout)
 
@@ -167,9 +117,8 @@ class SystemDriver:
         try:
             return self._call_with_client(self._idle_clients, method, *arguments)
         except Refused as refused:
-            # The description refused without an error code, which counts as an outage. For these operations it may have
-            # meant a healthy "no", as for a lock that is held. Only its author knows, so we add advice and leave the
-            # code as it is.
+            # A refusal without an error code counts as an outage. For these operations the user may have meant a
+            # healthy "no", as for a lock that is held. We cannot know, so we only add advice.
             if self._user_file and refused.has_default_code and operation["type"] in CONDITIONAL_OPERATIONS:
                 raise Refused(f"{refused}; if this is no outage, add ErrorCode.PRECONDITION_FAILED") from refused
             raise
@@ -195,7 +144,7 @@ class SystemDriver:
             self._abort(f"term_led of the system description must return an integer or None, not {term!r}")
         return term
 
-    # Clients and errors
+    # Clients
 
     def _call_with_client(self, idle_clients: list[Client], method: Method, *arguments: object) -> Any:
         """Call a method with the idle client that was used last, or a new one. A client that fails is dropped."""
@@ -220,6 +169,8 @@ class SystemDriver:
                 return self.system.connect()
         except Indeterminate as error:
             raise Refused(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
+
+    # What an exception means
 
     @contextmanager
     def _classifying_errors(self, method: Method, *, always_abort: bool = False) -> Iterator[None]:
@@ -249,8 +200,7 @@ class SystemDriver:
         if isinstance(error, PROGRAMMING_ERRORS):
             return True
         raising_file = traceback.extract_tb(error.__traceback__)[-1].filename
-        # If a method of the description has the wrong parameters, Python raises the TypeError at our call, so this file
-        # counts too.
+        # If the user's method has the wrong parameters, Python raises the TypeError at our call, in this file.
         is_in_user_code = raising_file in (self._user_file, __file__)
         return is_in_user_code and isinstance(error, PROGRAMMING_ERRORS_IN_USER_FILE)
 
@@ -259,9 +209,8 @@ class SystemDriver:
         text = " ".join(f"{type(error).__name__}: {error}".split())
         if self._user_file is None:
             return text
-        location = _location(error, method, self._user_file)
         name = getattr(method, "__name__", "it")
-        return f"{location}: {name} raised {text}"
+        return f"{_location(error, method, self._user_file)}: {name} raised {text}"
 
 
 def _location(error: Exception, method: Method, file: str) -> str:
@@ -272,3 +221,54 @@ def _location(error: Exception, method: Method, file: str) -> str:
         return f"{name}:{lines[-1]}"
     code = getattr(method, "__code__", None)
     return f"{name}:{code.co_firstlineno}" if code and code.co_filename == file else name
+
+
+INSTRUCTIONS_FILE = "service.json"
+"""What the runner tells a node's adapter (instructions.py), beside the node's data folder."""
+
+
+class ServerRecipe(msgspec.Struct, tag=True):
+    """A service with a `kind`: the name of a built-in server, or the path of the user's file."""
+
+    kind: str
+    options: dict[str, Any]
+    """The fields of the class's `Options`. Secrets are still `${NAME}`."""
+
+    def load(self) -> tuple[type[System], dict[str, Any]]:
+        """Return the class, and its options with the secrets."""
+        return load_system(self.kind), expand(self.options)
+
+
+class ProgramRecipe(msgspec.Struct, tag=True):
+    """A service that is the user's program."""
+
+    options: dict[str, Any]
+    """The fields of `ProgramOptions`. Secrets are still `${NAME}`."""
+    has_effects: bool = False
+    """Whether operations have any name and return their ID. Otherwise they are those of a standard workload."""
+
+    def load(self) -> tuple[type[System], dict[str, Any]]:
+        """Return the class, and its options with the secrets."""
+        from chaosctl.services.adapter import program  # noqa: PLC0415 - servers need no HTTP library.
+
+        # The options are templates, so braces in a secret must be escaped. Otherwise they would be placeholders.
+        options = expand(self.options, as_literal)
+        return program.ProgramWithEffects if self.has_effects else program.Program, options
+
+
+class Instructions(msgspec.Struct):
+    """How to start and use one node. Times are in seconds."""
+
+    recipe: ServerRecipe | ProgramRecipe
+    node: ServerNode
+    namespaces: list[str]
+    """Paths of the namespaces to enter, if the node has a network of its own."""
+    start_timeout: float
+    timeout: float
+    """How long a client waits for an answer."""
+    has_leader: bool = False
+    """Whether the adapter polls `System.term_led`."""
+
+    def write(self, data_folder: Path) -> None:
+        """Write the file that the adapter of the node with this data folder reads when it starts."""
+        (data_folder.parent / INSTRUCTIONS_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(self)))

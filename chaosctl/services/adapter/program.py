@@ -112,7 +112,37 @@ class Program(System):
         for name, template in templates.items():
             write_filled(template, Path(self.node.folder, name), self._values)
 
-    # The setup, and whether the node is ready or leads
+    # Whether the node is ready
+
+    def is_ready(self, session: HttpSession) -> bool:
+        """Ask `ready`, and raise Refused unless the node can serve. A worker is ready when it listens or connects."""
+        if not self.options.ready:
+            return self._has_worker_started()
+        response = session.get_ready_url(self._values)
+        if self._should_log_in(response):
+            response = session.get_ready_url(session.logged_in_values())
+        # Close our idle connection. A single-threaded server would otherwise serve only that, and not its peers, which
+        # may need it in order to start.
+        session.close()
+        if not self._shows_readiness(response):
+            raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
+        return True
+
+    def _has_worker_started(self) -> bool:
+        self._first_asked_s = self._first_asked_s or time.monotonic()
+        container = self.node.container
+        has_socket = container.has_tcp_socket() if container else has_tcp_socket(descendants(os.getpid()))
+        return has_socket or time.monotonic() - self._first_asked_s > MAX_SILENT_START_S
+
+    def _shows_readiness(self, response: Response) -> bool:
+        """Return whether `ready` has answered 2xx. If it names no page, a redirect or "not found" will do too."""
+        names_page = not self.options.ready.endswith("}")  # "http://{self:8000}/health", not "http://{self:8000}".
+        return response.is_2xx or (not names_page and response.status < HTTPStatus.INTERNAL_SERVER_ERROR)
+
+    def _should_log_in(self, response: Response) -> bool:
+        return response.status in LOGIN_REQUIRED_STATUSES and self.options.login is not None
+
+    # The setup
 
     def setup(self, session: HttpSession) -> None:
         """Run the programs with `after`, and send each `setup` request once.
@@ -140,31 +170,6 @@ class Program(System):
         if not self._shows_readiness(response) and response.status not in LOGIN_REQUIRED_STATUSES:
             raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
 
-    def is_ready(self, session: HttpSession) -> bool:
-        """Ask `ready`, and raise Refused unless the node can serve. A worker is ready when it listens or connects."""
-        if not self.options.ready:
-            return self._has_worker_started()
-        response = session.get_ready_url(self._values)
-        if self._should_log_in(response):
-            response = session.get_ready_url(session.logged_in_values())
-        # Close our idle connection. A single-threaded server would otherwise serve only that, and not its peers, which
-        # may need it in order to start.
-        session.close()
-        if not self._shows_readiness(response):
-            raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
-        return True
-
-    def _has_worker_started(self) -> bool:
-        self._first_asked_s = self._first_asked_s or time.monotonic()
-        container = self.node.container
-        has_socket = container.has_tcp_socket() if container else has_tcp_socket(descendants(os.getpid()))
-        return has_socket or time.monotonic() - self._first_asked_s > MAX_SILENT_START_S
-
-    def _shows_readiness(self, response: Response) -> bool:
-        """Return whether `ready` has answered 2xx. If it names no page, a redirect or "not found" will do too."""
-        names_page = not self.options.ready.endswith("}")
-        return response.is_2xx or (not names_page and response.status < HTTPStatus.INTERNAL_SERVER_ERROR)
-
     def _send_setup(self, session: HttpSession, request: RequestTemplate, toml_key: str) -> None:
         timeout_s = self.options.setup_timeout
         try:
@@ -173,10 +178,10 @@ class Program(System):
                 response = session.send_slow(request, session.logged_in_values(), timeout_s)
             session.secret_exchange(toml_key, request, response).raise_unless_accepted()
         except (Refused, Indeterminate) as error:
-            raise Refused(f"{toml_key}: {str(error).removeprefix(f'{toml_key}: ')}", ErrorCode.NOT_SUPPORTED) from error
+            why = str(error).removeprefix(f"{toml_key}: ")  # An error about the response names the key already.
+            raise Refused(f"{toml_key}: {why}", ErrorCode.NOT_SUPPORTED) from error
 
-    def _should_log_in(self, response: Response) -> bool:
-        return response.status in LOGIN_REQUIRED_STATUSES and self.options.login is not None
+    # The leader, operations and queries
 
     def term_led(self, session: HttpSession) -> int | None:
         """Return this node's term, the number of its period of leadership, or None if the `leader` request fails."""
@@ -191,8 +196,6 @@ class Program(System):
             return 0  # The service has no terms.
         term = value_at(document, request.answer)
         return term if isinstance(term, int) else None
-
-    # Operations and queries
 
     def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
         return self._operations.perform, [operation]

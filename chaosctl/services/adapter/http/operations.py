@@ -5,7 +5,8 @@
 With this, a client's read of the key 7 becomes `GET /kv/7`, and for the body `{"value": 5}` it returns 5. An operation
 that does not succeed raises Refused or Indeterminate, as `exchange.py` decides.
 
-The operations are either those of a standard workload, such as this read, or the user's own, such as "order".
+An operation is one of a standard workload, such as this read, or the user's own, such as "order". A scenario's request
+counts as the user's own, but comes ready-made in a file (runner/application/relay.py).
 """
 
 from abc import ABC, abstractmethod
@@ -119,8 +120,10 @@ class StandardOperations(Operations):
 def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) -> object:
     """Return the value of a standard operation, or None if it has none. Raises Refused or Indeterminate.
 
-    Two cases look alike. A value is *missing* if the service says that there is none, in the way that the request's
-    `missing` describes. It is ABSENT if the body has nothing at `answer`, which is otherwise an error.
+    With `answer = "value"` and `missing = 404`, two responses have no value:
+
+        404                 *missing*: the service says that there is no value, which is a proper answer
+        200 {}              ABSENT: the body has nothing at `answer`, which is an error
     """
     if not exchange.has_missing_status:
         exchange.raise_unless_succeeded(REFUSALS.get(operation))
@@ -158,9 +161,9 @@ class OwnOperations(Operations):
 
 
 def _relay(session: HttpSession, operation: Operation) -> str:
-    """Send a scenario's request, which is in the operation's `file`, and write the response to its `response_file`.
+    """Send the request in the operation's `file`, which exists until the client gives up, and fill `response_file`.
 
-    They come in files because they may be long, and because their cookies must stay out of the message log.
+    `refusals` has the statuses that are a healthy "no", or is None for any 4xx. Files keep cookies out of logs.
     """
     try:
         request = msgspec.msgpack.decode(Path(operation["file"]).read_bytes(), type=RelayedRequest)
