@@ -11,6 +11,8 @@ each channel of the connection. So the parser remembers unsettled messages. An a
 and the request IDs that were in its body. `amqp_wire.py` reads the bytes.
 """
 
+from __future__ import annotations
+
 from dataclasses import dataclass, field
 from itertools import count, takewhile
 
@@ -25,47 +27,11 @@ OVERLAP_BYTES = 256
 """This much of a body frame is searched again with the next, for an ID that lies across both."""
 
 
-@dataclass
-class Message:
-    """A method with its content, if it has any."""
-
-    meaning: Meaning = field(default_factory=Meaning)
-    route: str = ""
-    """For a delivery, the route that the label of its ack repeats."""
-    ids: frozenset[str] = frozenset()
-    """The IDs of clients' requests in its frames so far."""
-    missing_body_bytes: int = 0
-    overlap: bytes = b""
-    """The end of its previous body frame."""
-
-
-@dataclass
-class Channel:
-    """What labels depend on, within one channel."""
-
-    id: int
-    next_publish_tag: int | None = None
-    """None without publisher confirms."""
-    transaction_writes: LabelList | None = None
-    """The publishes and acks since the last commit or rollback. None unless the channel uses transactions."""
-    transaction_exchange: int = 0
-    """The `Meaning.exchange` that they share."""
-    last_request: Meaning = field(default_factory=Meaning)
-    """The latest get, commit or rollback."""
-
-    def add_write(self, label: str, exchange: int) -> Meaning:
-        """Return the meaning of a publish or an ack. It commits at once, unless it joins the channel's transaction."""
-        if self.transaction_writes is None:
-            return Meaning(label, exchange, commits=True)
-        self.transaction_writes.add(label)
-        return Meaning(label, self.transaction_exchange)
-
-
 class AmqpParser:
     """The parser of one connection."""
 
     def __init__(self) -> None:
-        self._exchanges = count(1)  # For `Meaning.exchange`, the number that links a message to its answer.
+        self._numbers = count(1)  # A message and its answer share one, as `Meaning.exchange`. That is no AMQP exchange.
         self._channels: dict[int, Channel] = {}
         self._published = UnsettledMessages()
         self._delivered = UnsettledMessages()
@@ -134,7 +100,7 @@ class AmqpParser:
                 message.meaning = channel.add_write(label, message.meaning.exchange)
                 return message
             case wire.GET:
-                channel.last_request = Meaning(f"get {wire.queue_of_get(arguments)}", next(self._exchanges))
+                channel.last_request = Meaning(f"get {wire.queue_of_get(arguments)}", next(self._numbers))
                 return Message(channel.last_request)
             case wire.TX_SELECT | wire.TX_COMMIT | wire.TX_ROLLBACK:
                 return self._on_transaction_boundary(channel, method)
@@ -144,7 +110,7 @@ class AmqpParser:
 
     def _on_publish(self, channel: Channel, route: str) -> Message:
         """Return the message of a publish. With publisher confirms, remember it until the broker acks its tag."""
-        message = Message(channel.add_write(f"publish {route}", next(self._exchanges)))
+        message = Message(channel.add_write(f"publish {route}", next(self._numbers)))
         if channel.next_publish_tag is not None:
             self._published.add(channel.id, channel.next_publish_tag, message)
             channel.next_publish_tag += 1
@@ -157,11 +123,11 @@ class AmqpParser:
         if method != wire.TX_SELECT and writes is not None:
             is_commit = method == wire.TX_COMMIT
             label = writes.label_for("commit" if is_commit else "rollback")
-            message.meaning = Meaning(label, channel.transaction_exchange, commits=is_commit and bool(writes.labels))
+            message.meaning = Meaning(label, channel.transaction_number, commits=is_commit and bool(writes.labels))
             channel.last_request = message.meaning
 
         channel.transaction_writes = LabelList()
-        channel.transaction_exchange = next(self._exchanges)
+        channel.transaction_number = next(self._numbers)
         return message
 
     # From the broker
@@ -171,7 +137,7 @@ class AmqpParser:
         match method:
             case wire.DELIVER:
                 message = self._on_delivery(channel, wire.parse_delivery(method, arguments))
-                message.meaning = Meaning(f"deliver {message.route}", next(self._exchanges))
+                message.meaning = Meaning(f"deliver {message.route}", next(self._numbers))
             case wire.GET_OK:
                 message = self._on_delivery(channel, wire.parse_delivery(method, arguments))
                 message.meaning = channel.last_request.answer()
@@ -183,7 +149,7 @@ class AmqpParser:
                 message = self._published.settle(channel.id, wire.parse_settlement(method, arguments))
                 message.meaning = message.meaning.answer(AnswerKind.OK if method == wire.ACK else AnswerKind.ERROR)
             case wire.RETURN:
-                message.meaning = Meaning(f"return {wire.route_of_return(arguments)}", next(self._exchanges))
+                message.meaning = Meaning(f"return {wire.route_of_return(arguments)}", next(self._numbers))
         return message
 
     def _on_delivery(self, channel: Channel, delivery: Delivery) -> Message:
@@ -191,6 +157,42 @@ class AmqpParser:
         message = Message(route=delivery.route)
         self._delivered.add(channel.id, delivery.tag, message)
         return message
+
+
+@dataclass
+class Message:
+    """A method with its content, if it has any."""
+
+    meaning: Meaning = field(default_factory=Meaning)
+    route: str = ""
+    """For a delivery, the route that the label of its ack repeats."""
+    ids: frozenset[str] = frozenset()
+    """The IDs of clients' requests in its frames so far."""
+    missing_body_bytes: int = 0
+    overlap: bytes = b""
+    """The end of its previous body frame."""
+
+
+@dataclass
+class Channel:
+    """What labels depend on, within one channel."""
+
+    id: int
+    next_publish_tag: int | None = None
+    """None without publisher confirms."""
+    transaction_writes: LabelList | None = None
+    """The publishes and acks since the last commit or rollback. None unless the channel uses transactions."""
+    transaction_number: int = 0
+    """The number that links them to their commit."""
+    last_request: Meaning = field(default_factory=Meaning)
+    """The latest get, commit or rollback."""
+
+    def add_write(self, label: str, number: int) -> Meaning:
+        """Return the meaning of a publish or an ack. It commits at once, unless it joins the channel's transaction."""
+        if self.transaction_writes is None:
+            return Meaning(label, number, commits=True)
+        self.transaction_writes.add(label)
+        return Meaning(label, self.transaction_number)
 
 
 class UnsettledMessages:

@@ -7,6 +7,8 @@ Everything from MULTI to EXEC is one message, because nothing happens before the
 SHA-1, so it keeps its label when a client changes from EVAL to EVALSHA.
 """
 
+from __future__ import annotations
+
 import hashlib
 import re
 from collections import deque
@@ -17,54 +19,8 @@ from typing import NamedTuple
 from chaosctl.services.traffic.labels import AnswerKind, LabelList, Meaning, mask_name
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
 
-MAX_WORDS = 16
-"""Enough to reach the key of any command."""
-
-SCRIPT_HASH_DIGITS = 6
-
-# The first byte of a value says its type. Each of these has the bytes of one or more types.
-ARRAY = b"*"
-PUSH = b">"
-MAP = b"%"
-NULL = b"_"
-SEQUENCES = b"*~>"  # Array, set and push.
-SIZED_STRINGS = b"$=!"  # A line with the length, which is -1 for null, and then the bytes.
-ONE_LINE_VALUES = b"+-:,#("  # Simple string, error, integer, double, boolean and big number.
-ERRORS = b"-!"
-
-_VALID_COMMAND = re.compile(r"[A-Z][A-Z._]{1,30}")
-_UNLABELLED_COMMAND = re.compile(
-    r"HELLO|AUTH|CLIENT|SELECT|PING|ECHO|INFO|COMMAND|CONFIG|ACL|SCRIPT|FUNCTION|QUIT|RESET"
-)
-_SUBSCRIPTION_COMMAND = re.compile(r"[PS]?(UN)?SUBSCRIBE")
-_READ_ONLY_COMMAND = re.compile(
-    r"(H|M|HM|JSON\.)?GET(ALL|BIT|RANGE)?|H?EXISTS|H?P?TTL|TYPE|TIME|H?KEYS|HVALS|DBSIZE|(UN)?WATCH|WAIT|.?SCAN|.*LEN"
-    r"|.*CARD|.*COUNT|[LXZ](REV)?RANGE(BY.*)?|LINDEX|LPOS|.*MEMBERS?|ZM?SCORE|Z(REV)?RANK|[SZ](DIFF|INTER|UNION)"
-    r"|XREAD|XINFO|XPENDING|PUBSUB|.*_RO"
-)
-"""Any other command may write."""
-
 _SUBSCRIPTION = Meaning()
-"""Marks a subscription command among the unanswered ones. It gets a confirmation per channel, or one error."""
-
-
-class Value(NamedTuple):
-    """A command or a reply. `words` are its first strings and numbers at any depth, without nulls."""
-
-    type_byte: bytes
-    words: list[bytes]
-
-    @property
-    def verb(self) -> str:
-        return self.words[0].upper().decode("ascii", errors="replace") if self.words else ""
-
-
-@dataclass
-class _Transaction:
-    """The commands since MULTI."""
-
-    labels: LabelList = field(default_factory=LabelList)
-    may_write: bool = False
+"""Marks an unanswered SUBSCRIBE or the like. It gets a confirmation per channel, and only the first answers it."""
 
 
 class RedisParser:
@@ -152,6 +108,14 @@ class RedisParser:
         return request.answer(_outcome_of(request, reply))
 
 
+@dataclass
+class _Transaction:
+    """The commands since MULTI."""
+
+    labels: LabelList = field(default_factory=LabelList)
+    may_write: bool = False
+
+
 def _outcome_of(request: Meaning, reply: Value) -> AnswerKind:
     if reply.type_byte in ERRORS:
         return AnswerKind.ERROR
@@ -161,6 +125,21 @@ def _outcome_of(request: Meaning, reply: Value) -> AnswerKind:
     if is_script_array and set(reply.words) == {b"0"}:
         return AnswerKind.EMPTY
     return AnswerKind.OK if reply.words else AnswerKind.EMPTY
+
+
+_VALID_COMMAND = re.compile(r"[A-Z][A-Z._]{1,30}")
+_UNLABELLED_COMMAND = re.compile(
+    r"HELLO|AUTH|CLIENT|SELECT|PING|ECHO|INFO|COMMAND|CONFIG|ACL|SCRIPT|FUNCTION|QUIT|RESET"
+)
+_SUBSCRIPTION_COMMAND = re.compile(r"[PS]?(UN)?SUBSCRIBE")
+_READ_ONLY_COMMAND = re.compile(
+    r"(H|M|HM|JSON\.)?GET(ALL|BIT|RANGE)?|H?EXISTS|H?P?TTL|TYPE|TIME|H?KEYS|HVALS|DBSIZE|(UN)?WATCH|WAIT|.?SCAN|.*LEN"
+    r"|.*CARD|.*COUNT|[LXZ](REV)?RANGE(BY.*)?|LINDEX|LPOS|.*MEMBERS?|ZM?SCORE|Z(REV)?RANK|[SZ](DIFF|INTER|UNION)"
+    r"|XREAD|XINFO|XPENDING|PUBSUB|.*_RO"
+)
+"""Any other command may write."""
+
+SCRIPT_HASH_DIGITS = 6
 
 
 def _command_label(verb: str, arguments: list[bytes]) -> str:
@@ -191,6 +170,31 @@ def _script_name(verb: str, script: bytes) -> str:
         digits = int(script[:SCRIPT_HASH_DIGITS], 16)  # Raises unless it is a hash, so no other text reaches the label.
         return f"{digits:0{SCRIPT_HASH_DIGITS}x}"
     return hashlib.sha1(script, usedforsecurity=False).hexdigest()[:SCRIPT_HASH_DIGITS]
+
+
+MAX_WORDS = 16
+"""Enough to reach the key of any command."""
+
+# The first byte of a value says its type. Each of these has the bytes of one or more types.
+ARRAY = b"*"
+PUSH = b">"
+MAP = b"%"
+NULL = b"_"
+SEQUENCES = b"*~>"  # Array, set and push.
+SIZED_STRINGS = b"$=!"  # A line with the length, which is -1 for null, and then the bytes.
+ONE_LINE_VALUES = b"+-:,#("  # Simple string, error, integer, double, boolean and big number.
+ERRORS = b"-!"
+
+
+class Value(NamedTuple):
+    """A command or a reply. `words` are its first strings and numbers at any depth, without nulls."""
+
+    type_byte: bytes
+    words: list[bytes]
+
+    @property
+    def verb(self) -> str:
+        return self.words[0].upper().decode("ascii", errors="replace") if self.words else ""
 
 
 def _read_command(stream: ByteStream) -> Parsing[Value]:

@@ -46,29 +46,8 @@ MARIADB = re.compile(
 MAX_CACHED_LENGTH = 8192
 """Without their literals, an application's queries repeat. Long ones would take too much memory in the cache."""
 
-MAX_TOKENS_TO_TABLE = 6
-"""How far we look for a write's table: its verb, at most four of `_WORDS_BEFORE_TABLE`, and then the table."""
-
 _NAME = r"""(?:"[^"]*"|`[^`]*`|\w+)"""
 _TOKEN = re.compile(rf"{_NAME}(?:\.{_NAME})*|[();,]")
-_GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
-
-_ROW_WRITE_VERBS = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
-_WRITE_VERBS_WITH_TARGET = _ROW_WRITE_VERBS | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
-_OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD XA".split())
-_NON_WRITING_VERBS = frozenset(
-    "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
-)
-_UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
-_LOCK_STRENGTHS = ("UPDATE", "NO")  # FOR NO KEY UPDATE.
-_VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
-_WORDS_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
-_RESERVED_WORDS = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())
-_READ_ONLY_FUNCTION = re.compile(
-    r"pg_(?!notify).*|current_.*|jsonb?_.*|to_.*|(get|release)_lock|version|database|now|count|cast|coalesce|extract"
-    r"|exists|unnest|generate_series|set_config|last_insert_id|convert_tz",
-    re.IGNORECASE,
-)
 
 
 class Statement(NamedTuple):
@@ -79,71 +58,12 @@ class Statement(NamedTuple):
 
 
 UNKNOWN_STATEMENT = Statement("SQL", may_write=True)
-UNLABELLED_STATEMENT = Statement("")
 
 
 def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
     """Return the statements of a query: at least one. `dialect` is POSTGRESQL or MARIADB."""
     text = dialect.sub(lambda match: match["name"] or " ", sql.decode(errors="replace"))
     return _scan_cached(text) if len(text) <= MAX_CACHED_LENGTH else _scan(text)
-
-
-class TransactionTracker:
-    """Gives each request of one connection its meaning, which depends on the transaction that is open.
-
-        statement                 label                    commits
-        BEGIN                     BEGIN                    no
-        INSERT INTO orders ...    INSERT orders            no
-        COMMIT                    COMMIT (INSERT orders)   yes
-        DELETE FROM jobs ...      DELETE jobs              yes, because no transaction is open
-
-    The proxy must know a label before it forwards the request, so it cannot wait for the server to say whether a
-    transaction is open. The tracker predicts that from the statements. The prediction can be wrong, for example when
-    the server rolls back after a deadlock. So the parsers correct it with the status in the server's answers.
-    """
-
-    def __init__(self) -> None:
-        self.autocommit = True
-        """False if every statement opens a transaction. Only MariaDB has that mode."""
-        self._is_open = False
-        self._writes = LabelList()
-        self._transaction_number = 0
-
-    def execute(self, statements: Iterable[Statement]) -> Meaning:
-        """Return the meaning of a request with these statements."""
-        if not self._is_open:
-            # All requests of a transaction share one number, so a COMMIT can be traced to the request IDs in its
-            # writes.
-            self._transaction_number += 1
-        request_labels = LabelList()
-        commits = False
-        for statement in statements:
-            meaning = self._execute_one(statement)
-            request_labels.add(meaning.label)
-            commits |= meaning.commits
-        return Meaning("; ".join(request_labels.labels), self._transaction_number, commits)
-
-    def set_status(self, *, is_open: bool) -> None:
-        """Note whether a transaction is open after all requests so far."""
-        self._is_open = is_open
-        if not is_open:
-            self._writes = LabelList()
-
-    def _execute_one(self, statement: Statement) -> Meaning:
-        label = statement.label
-        if label in ("COMMIT", "ROLLBACK"):
-            writes = self._writes
-            self.set_status(is_open=False)
-            return Meaning(writes.label_for(label), commits=label == "COMMIT" and bool(writes.labels))
-
-        if label == "BEGIN" or not self.autocommit:
-            self._is_open = True
-        if statement.may_write and self._is_open:
-            self._writes.add(label)
-        return Meaning(label, commits=statement.may_write and not self._is_open)
-
-
-# Describing a statement.
 
 
 def _scan(text: str) -> tuple[Statement, ...]:
@@ -157,6 +77,20 @@ def _scan(text: str) -> tuple[Statement, ...]:
 
 
 _scan_cached = lru_cache(maxsize=1024)(_scan)
+
+
+_VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
+
+# These verbs write, and their label also has the table, procedure or channel.
+_ROW_WRITE_VERBS = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
+_WRITE_VERBS_WITH_TARGET = _ROW_WRITE_VERBS | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
+
+# The label of these is only the verb, or empty.
+_OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD XA".split())
+_NON_WRITING_VERBS = frozenset(
+    "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
+)
+_UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
 
 
 def _describe_statement(tokens: list[str]) -> Statement:
@@ -184,7 +118,7 @@ def _describe_by_verb(verb: str) -> Statement:
     if verb in _OTHER_WRITE_VERBS:
         return Statement(verb, may_write=True)
     if not verb or verb in _UNLABELLED_VERBS:
-        return UNLABELLED_STATEMENT
+        return Statement("")
     return UNKNOWN_STATEMENT
 
 
@@ -203,6 +137,15 @@ def _describe_with(tokens: list[str], words: list[str]) -> Statement:
     if not writes.labels:
         return _describe_select(tokens, words)
     return Statement(", ".join(writes.labels), may_write=True)
+
+
+_RESERVED_WORDS = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())  # No table or function.
+_LOCK_STRENGTHS = ("UPDATE", "NO")  # FOR UPDATE, and FOR NO KEY UPDATE.
+_READ_ONLY_FUNCTION = re.compile(
+    r"pg_(?!notify).*|current_.*|jsonb?_.*|to_.*|(get|release)_lock|version|database|now|count|cast|coalesce|extract"
+    r"|exists|unnest|generate_series|set_config|last_insert_id|convert_tz",
+    re.IGNORECASE,
+)
 
 
 def _describe_select(tokens: list[str], words: list[str]) -> Statement:
@@ -238,8 +181,10 @@ def _source_indexes(words: list[str]) -> Iterator[int]:
             has_select_by_depth.pop()
         elif word == "SELECT":
             has_select_by_depth[-1] = True
-        elif word == "FROM" and has_select_by_depth[-1] and not _is_comparison(words, index):
-            yield index + 1
+        elif word == "FROM" and has_select_by_depth[-1]:
+            is_comparison = words[index - 1] == "DISTINCT" and words[index - 2] in ("IS", "NOT")
+            if not is_comparison:
+                yield index + 1
 
 
 def _function_indexes(words: list[str]) -> Iterator[int]:
@@ -249,9 +194,11 @@ def _function_indexes(words: list[str]) -> Iterator[int]:
             yield index
 
 
-def _is_comparison(words: list[str], index: int) -> bool:
-    """Return whether the FROM at `index` is part of IS DISTINCT FROM or IS NOT DISTINCT FROM."""
-    return words[index - 1] == "DISTINCT" and words[index - 2] in ("IS", "NOT")
+_WORDS_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
+MAX_TOKENS_TO_TABLE = 6
+"""A write's verb, at most four of those words, and then the table, as in INSERT IGNORE INTO orders."""
+
+_GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
 
 
 def _write_label(tokens: list[str], index: int) -> str:
@@ -266,3 +213,57 @@ def _clean_name(token: str) -> str:
     unqualified = token.rpartition(".")[2]
     unquoted = unqualified.strip('"`')
     return _GENERATED_PART.sub("*", unquoted)[:MAX_NAME_LENGTH]
+
+
+class TransactionTracker:
+    """Gives each request of one connection its meaning, which depends on the transaction that is open.
+
+        statement                 label                    commits
+        BEGIN                     BEGIN                    no
+        INSERT INTO orders ...    INSERT orders            no
+        COMMIT                    COMMIT (INSERT orders)   yes
+        DELETE FROM jobs ...      DELETE jobs              yes, because no transaction is open
+
+    The proxy must know a label before it forwards the request, so it cannot wait for the server to say whether a
+    transaction is open. The tracker predicts that from the statements. The prediction can be wrong, for example when
+    the server rolls back after a deadlock. So the parsers correct it with the status in the server's answers.
+    """
+
+    def __init__(self) -> None:
+        self.autocommit = True
+        """False if every statement opens a transaction. Only MariaDB has that mode."""
+        self._is_open = False
+        self._writes = LabelList()
+        self._transaction_number = 0
+
+    def execute(self, statements: Iterable[Statement]) -> Meaning:
+        """Return the meaning of a request with these statements."""
+        if not self._is_open:
+            # All requests of a transaction share one number, which links a COMMIT to the request IDs in its writes.
+            self._transaction_number += 1
+        request_labels = LabelList()
+        commits = False
+        for statement in statements:
+            meaning = self._execute_one(statement)
+            request_labels.add(meaning.label)
+            commits |= meaning.commits
+        return Meaning("; ".join(request_labels.labels), self._transaction_number, commits)
+
+    def set_status(self, *, is_open: bool) -> None:
+        """Note whether a transaction is open after all requests so far."""
+        self._is_open = is_open
+        if not is_open:
+            self._writes = LabelList()
+
+    def _execute_one(self, statement: Statement) -> Meaning:
+        label = statement.label
+        if label in ("COMMIT", "ROLLBACK"):
+            writes = self._writes
+            self.set_status(is_open=False)
+            return Meaning(writes.label_for(label), commits=label == "COMMIT" and bool(writes.labels))
+
+        if label == "BEGIN" or not self.autocommit:
+            self._is_open = True
+        if statement.may_write and self._is_open:
+            self._writes.add(label)
+        return Meaning(label, commits=statement.may_write and not self._is_open)
