@@ -4,6 +4,9 @@ import re
 
 import pytest
 
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Message
+from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.reports.sequence import diagram_of
 from chaosctl.reports.sequence.diagram import ROWS, Arrow
 from chaosctl.reports.sequence.nodes import words_for
@@ -124,6 +127,21 @@ def test_every_arrow_is_in_the_log_and_the_diagram_fits(simulated, name):
 )
 def test_caption_names_the_values_that_matter(fields, caption, words):
     assert words_for("gossip_ok", fields, caption) == words
+
+
+def test_captions_name_fields_as_the_logs_do():
+    """A field may have another name in Python than in the logs, from which captions are filled."""
+    for name in PATTERNS:
+        load_pattern(name)
+    classes = [Message, Event]
+    unknown_fields = set()
+    while classes:
+        each = classes.pop()
+        classes += each.__subclasses__()
+        if each.__module__.startswith("chaosctl.patterns."):
+            named = set(re.findall(r"{(\w+)", each.caption))
+            unknown_fields |= {f"{each.__name__}.{field}" for field in named - set(each.__struct_encode_fields__)}
+    assert not unknown_fields
 
 
 def test_a_value_that_was_chosen_earlier_opens_the_diagram(simulated):

@@ -115,7 +115,7 @@ class Hint(Message):
     key: str
     state: State
 
-    caption = "hint for {replica}"
+    caption = "hint for {home}"
 
 
 class HintOk(Message):

@@ -91,7 +91,7 @@ class Update(Message):
     timestamp: Timestamp = msgspec.field(name="stamp")
     value: Any
 
-    caption = "update, value {value}, timestamp {timestamp}"
+    caption = "update, value {value}, timestamp {stamp}"
 
 
 class UpdateOk(Message):
