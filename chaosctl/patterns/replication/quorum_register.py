@@ -282,9 +282,9 @@ class RegisterOptions(Options, frozen=True):
     n: Annotated[int, Meta(ge=0)] = 0
     """Replicas of each key. 0 means all nodes."""
     r: Annotated[int, Meta(ge=0)] = 0
-    """Replicas that must answer a read. 0 means a majority."""
+    """Replicas that must answer the first phase of a read or write. 0 means a majority."""
     w: Annotated[int, Meta(ge=0)] = 0
-    """Replicas that must answer a write. 0 means a majority."""
+    """Replicas that must answer the second phase. 0 means a majority."""
     retry: Timeout = 0.05
     """Time until an unanswered request is sent again."""
     request_timeout: Timeout = 0.5

@@ -242,7 +242,7 @@ class OutboxOptions(AccountOptions, frozen=True):
     retry: Timeout = 0.1
     """Time until an unanswered message is sent again."""
     max_tries: int = 5
-    """Attempts after which a message becomes a dead letter."""
+    """Attempts after which a message is left to reconciliation."""
     reconcile: Interval = 0.5
     """How often nodes compare sent and received messages."""
     lock_timeout: Timeout = 1.0
