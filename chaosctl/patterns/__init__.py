@@ -26,9 +26,9 @@ PATTERNS: dict[str, str] = {
     "bully": "chaosctl.patterns.elections.bully:BULLY",
     "ring": "chaosctl.patterns.elections.ring:RING",
     "raft": "chaosctl.patterns.consensus.raft:RAFT",
-    "raft-election": "chaosctl.patterns.consensus.raft:RAFT_ELECTION",
     "lease": "chaosctl.patterns.elections.lease:LEASE",
     "failure-detector": "chaosctl.patterns.elections.failure_detector:FAILURE_DETECTOR",
+    "raft-election": "chaosctl.patterns.elections.raft_election:RAFT_ELECTION",
     "leader-workers": "chaosctl.patterns.applications.leader_workers:LEADER_WORKERS",
     "split-brain": "chaosctl.patterns.applications.split_brain:SPLIT_BRAIN",
     "orders": "chaosctl.patterns.applications.orders:ORDERS",
@@ -54,8 +54,4 @@ def load_pattern(name: str) -> "Pattern":
 
 def patterns_by_group() -> dict[str, list[str]]:
     """Return the names of the built-in patterns, by group."""
-    groups = {group: [name for name, place in PATTERNS.items() if f".{group}." in place] for group in GROUPS}
-    # Raft's election is a pattern of its own, but stands in the file of Raft.
-    groups["consensus"].remove("raft-election")
-    groups["elections"].append("raft-election")
-    return groups
+    return {group: [name for name, place in PATTERNS.items() if f".{group}." in place] for group in GROUPS}

@@ -107,7 +107,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.experiment.load import load_file
 load_file("good.toml", catalogue())
 from chaosctl.patterns import PATTERNS
-others = {place.partition(":")[0] for place in PATTERNS.values()} - {"chaosctl.patterns.consensus.raft"}
+others = {place.partition(":")[0] for name, place in PATTERNS.items() if name not in ("raft", "raft-election")}
 print([name for name in sys.modules if name.partition(".")[0] in ("trio", "rich", "typer")])
 print(sorted(others & sys.modules.keys()))
 """

@@ -11,8 +11,8 @@ EQUIVALENT: dict[str, str] = {
     "outbox.reconciler.Reconciler.send_again: message.again + 1 -> (message.again - (1))": (
         "Any number will do that the message did not have before."
     ),
-    "raft.Voter.become_candidate: 1 -> 2": "Terms must grow, but may leave numbers out.",
-    "raft.Voter.on_pre_vote: self.state == PRE_CANDIDATE and vote.term == self.current_term + 1 -> "
+    "raft_election.Voter.become_candidate: 1 -> 2": "Terms must grow, but may leave numbers out.",
+    "raft_election.Voter.on_pre_vote: self.state == PRE_CANDIDATE and vote.term == self.current_term + 1 -> "
     "((self.state == PRE_CANDIDATE) or (vote.term == self.current_term + 1))": (
         "Pre-votes promise nothing. An old one only lets an election begin that a real vote decides."
     ),

@@ -9,20 +9,20 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.patterns.consensus.raft import (
+from chaosctl.patterns.consensus.raft import Replica
+from chaosctl.patterns.consensus.state_machine import LeaderIs
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.raft_election import (
     LEADER,
     Heartbeat,
     HeartbeatAck,
     PreVote,
     RaftOptions,
-    Replica,
     RequestPreVote,
     RequestVote,
     Vote,
     Voter,
 )
-from chaosctl.patterns.consensus.state_machine import LeaderIs
-from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from chaosctl.support.units import to_ns
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages, stall_at, with_faults

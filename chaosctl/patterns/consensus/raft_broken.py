@@ -1,9 +1,10 @@
 """Broken variants: common bugs in Raft; each overrides one step of the election or of log replication."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.consensus.raft import LEADER, Replica, Voter
+from chaosctl.patterns.consensus.raft import Replica
 from chaosctl.patterns.elections.fencing import NoFence
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.raft_election import LEADER, Voter
 
 # Leader election.
 
