@@ -1,6 +1,6 @@
 """Failure detectors: each rule, the monitor, and the metrics against Chen's closed form.
 
-chaosctl/patterns/elections/failure_detector.py explains the rules. Times are in seconds. `record_heartbeat(now,
+chaosctl/patterns/elections/suspicion.py explains the rules. Times are in seconds. `record_heartbeat(now,
 number)` reports a heartbeat, and the node is suspected after `fresh_until`. A mistake is a suspicion of a running node.
 
 Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
@@ -11,16 +11,8 @@ import math
 import pytest
 
 from benchmarks.failure_detectors import closed_form, simulated
-from chaosctl.patterns.elections.failure_detector import (
-    FixedTimeout,
-    Heartbeat,
-    Monitor,
-    NfdOptions,
-    NfdS,
-    PhiAccrual,
-    Suspects,
-    SuspectsOk,
-)
+from chaosctl.patterns.elections.failure_detector import Heartbeat, Monitor, Suspects, SuspectsOk
+from chaosctl.patterns.elections.suspicion import FixedTimeout, NfdOptions, NfdS, PhiAccrual
 from tests.patterns.fake_calls import FakeCalls
 
 

@@ -23,7 +23,6 @@ from typing import Literal
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
-from chaosctl.patterns.elections.failure_detector import DetectorOptions, Suspicion
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
     BecameLeader,
@@ -34,6 +33,7 @@ from chaosctl.patterns.elections.leadership import (
     WhoLeads,
     WhoLeadsOk,
 )
+from chaosctl.patterns.elections.suspicion import DetectorOptions, Suspicion
 
 # Messages: those of the paper, then heartbeats. Clients' messages are in leadership.py.
 

@@ -3,7 +3,8 @@
 import math
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.elections.failure_detector import Heartbeat, Monitor, Suspicion
+from chaosctl.patterns.elections.failure_detector import Heartbeat, Monitor
+from chaosctl.patterns.elections.suspicion import Suspicion
 
 
 class WaitsForFirstHeartbeat(Monitor):

@@ -22,7 +22,6 @@ ring. A member *leads* once its token is back, and *serves* clients once a major
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
-from chaosctl.patterns.elections.failure_detector import DetectorOptions, Suspicion
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
     BecameLeader,
@@ -33,6 +32,7 @@ from chaosctl.patterns.elections.leadership import (
     WhoLeads,
     WhoLeadsOk,
 )
+from chaosctl.patterns.elections.suspicion import DetectorOptions, Suspicion
 
 # Messages: the token and the announcement, then what repairs the ring. Clients' messages are in leadership.py.
 

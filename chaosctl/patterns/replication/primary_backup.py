@@ -30,8 +30,8 @@ from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Duration, Interval, Pattern, Timeout, Variants
 from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import MessageT, Role
-from chaosctl.patterns.elections.failure_detector import DetectorOptions, Suspicion
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
+from chaosctl.patterns.elections.suspicion import DetectorOptions, Suspicion
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
 # Messages. Clients' messages are in key_value.py.

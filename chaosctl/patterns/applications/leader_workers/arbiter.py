@@ -32,7 +32,7 @@ from chaosctl.patterns.applications.leader_workers.protocol import (
     Told,
     View,
 )
-from chaosctl.patterns.elections.failure_detector import Suspicion
+from chaosctl.patterns.elections.suspicion import Suspicion
 
 
 class Promise(NamedTuple):

@@ -17,7 +17,7 @@ import msgspec
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
 from chaosctl.node.pattern import Duration, Interval, Timeout
-from chaosctl.patterns.elections.failure_detector import DetectorOptions
+from chaosctl.patterns.elections.suspicion import DetectorOptions
 
 Reason = Literal["itself", "operator", "detector", "election"]
 """Why a supervisor tries to lead: it was the last leader, an operator ordered it, or it suspects the leader and is the

@@ -45,7 +45,7 @@ from chaosctl.patterns.applications.leader_workers.protocol import (
     View,
 )
 from chaosctl.patterns.applications.leader_workers.table import CopyVersion, TaskTable
-from chaosctl.patterns.elections.failure_detector import Suspicion
+from chaosctl.patterns.elections.suspicion import Suspicion
 
 
 class Supervisor(Role[LeaderWorkersOptions]):
