@@ -76,7 +76,7 @@ LEADER_WORKERS = (
         edits=(
             Edit(
                 "LeaderTerm.begin",
-                old="is_incomplete = not self.table.is_replayed",
+                old="is_incomplete = not self.table.is_complete",
                 new="is_incomplete = is_switch and is_cold",
             ),
         ),
@@ -90,8 +90,8 @@ LEADER_WORKERS = (
         edits=(
             Edit(
                 "LeaderTerm.receive_result",
-                old='safe_tasks = self.checkpointed if self.options.standby == "cold" else self.credited',
-                new="safe_tasks = self.credited",
+                old='safe_tasks = self.checkpointed if self.options.standby == "cold" else self.finished',
+                new="safe_tasks = self.finished",
             ),
         ),
         check="recovery-point",
@@ -112,7 +112,7 @@ LEADER_WORKERS = (
         edits=(
             Edit(
                 "LeaderTerm.assign",
-                old="open_tasks = [task for task in tasks if task not in table or not table[task].run]",
+                old="open_tasks = [task for task in tasks if task not in table or not table[task].is_done]",
                 new="open_tasks = tasks",
             ),
         ),

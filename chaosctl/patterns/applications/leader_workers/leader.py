@@ -1,10 +1,10 @@
 """What a supervisor of the pattern `leader-workers` does while it leads one *epoch*, the term of one leader.
 
 A new leader first tells the arbiters its *view*: who leads, and which standbys are up to date. If it was a cold
-standby, it then completes its old checkpoint with the tasks that the workers hold. After that, it serves clients. A
-task passes these methods:
+standby, it then *recalls* the tasks that the workers hold, and completes its old checkpoint with them. After that, it
+serves clients. A task passes these methods:
 
-    accept -> hand_out (choose a worker) -> assign -> receive_result -> credit (count the run, answer the client)
+    accept -> hand_out (choose a worker) -> assign -> receive_result -> finish (count the run, answer the client)
 
 A task that misses its deadline goes back to `hand_out`. It gets a higher *fence*, the number of an assignment, so the
 late run no longer counts.
@@ -16,10 +16,7 @@ A standby first joins, and gets the whole table of tasks. What follows depends o
   Workers keep their results until a checkpoint has them, so that a takeover loses none.
 """
 
-import math
-from collections import Counter
-from itertools import chain, islice
-from typing import NamedTuple
+from itertools import chain
 
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import Error, ErrorCode, RpcError
@@ -56,10 +53,8 @@ from chaosctl.patterns.applications.leader_workers.protocol import (
     TaskAccepted,
     View,
 )
-from chaosctl.patterns.applications.leader_workers.table import Roster, TaskTable
-
-LATE_PENALTY_S = 1.0
-"""Seconds for which a worker that was late gets no task, unless it finishes one."""
+from chaosctl.patterns.applications.leader_workers.roster import Roster
+from chaosctl.patterns.applications.leader_workers.table import Schedule, TaskTable
 
 POLLS_PER_HEARTBEAT = 4
 """How often a new leader looks whether it is ready, within the time `heartbeat`."""
@@ -89,45 +84,32 @@ class LeaderTerm:
 
         self.is_serving = False
         self.is_over = False
+        self.is_handing_out = False  # A call of `hand_out` is emptying the queue.
         self.recalled: dict[str, list[HeldTask]] = {}  # What each worker held when this epoch began.
         self.waiting: dict[int, list[Accept]] = {}  # Unanswered requests, by task.
-        self.credited: set[int] = set()  # Tasks whose result is durable.
+        self.finished: set[int] = set()  # Tasks whose result is durable.
         self.checkpointed: set[int] = set()  # Tasks whose result is in every cold standby's checkpoint.
 
     # Taking over.
 
     async def begin(self, newest: View, reason: Reason) -> None:
         """Wait until the arbiters know this leader, complete the table, then accept requests."""
-        is_cold = self.options.standby == "cold"
         is_switch = newest.leader not in ("", self.role.node_id)
-        if is_switch and is_cold:
-            self.table.save_is_replayed(is_replayed=False)
+        if is_switch and self.options.standby == "cold":
+            self.table.mark_complete(is_complete=False)
         await self.role.store.sync("take-over")
         if self.is_over:  # A newer epoch began during the sync.
             return
 
         # A crash may have interrupted an earlier take-over of this node.
-        is_incomplete = not self.table.is_replayed
+        is_incomplete = not self.table.is_complete
         self.role.emit(LeadsEpoch(epoch=self.epoch, by=reason))
         self.role.spawn(self.send_heartbeats)
         await self.wait_until_ready(needs_recalls=is_incomplete)
         if is_incomplete and not self.is_over:
-            await self.replay()
-        if self.is_over:
-            return
-
-        # An open task stays with the worker that had it. If no result comes in time, `send_heartbeats` moves it.
-        for entry in self.table.entries.values():
-            if entry.run:
-                self.credited.add(entry.task)
-            else:
-                self.schedule.start_timeout(entry.task, entry.worker)
-        self.is_serving = True
-        if is_switch:
-            self.role.emit(Promoted(epoch=self.epoch, by=reason))
-        self.role.emit(Serving(epoch=self.epoch, tasks=len(self.table.entries), done=len(self.credited)))
-        if is_cold:
-            self.role.spawn(self.ship_checkpoints)
+            await self.complete_table()
+        if not self.is_over:
+            self.begin_serving(reason, is_switch=is_switch)
 
     async def wait_until_ready(self, *, needs_recalls: bool) -> None:
         """Wait until the arbiters have this leader's view and, if needed, all workers have reported, or it is over."""
@@ -140,11 +122,11 @@ class LeaderTerm:
         """Return whether every worker has reported what it has. A checkpoint is complete only with that."""
         return len(self.recalled) == len(self.role.placement["worker"])
 
-    async def replay(self) -> None:
+    async def complete_table(self) -> None:
         """Add to a checkpoint what the workers have. Only the latest assignment of each task counts."""
         latest: dict[int, Entry] = {}
-        for worker, all_held in sorted(self.recalled.items()):
-            for held in all_held:
+        for worker, held_tasks in sorted(self.recalled.items()):
+            for held in held_tasks:
                 if held.task not in latest or held.fence > latest[held.task].fence:
                     latest[held.task] = Entry(held.task, held.fence, worker, held.run)
 
@@ -152,11 +134,26 @@ class LeaderTerm:
             local = self.table.entries.get(entry.task)
             # A result in the checkpoint already counts, and stays. An open task takes the worker's state, unless that
             # belongs to an older assignment. With equal fences, the worker may have finished it since the checkpoint.
-            if local is None or (not local.run and entry.fence >= local.fence):
+            if local is None or (not local.is_done and entry.fence >= local.fence):
                 self.role.emit(Recovered(epoch=self.epoch, task=entry.task, run=entry.run))
                 self.table.save(entry)
-        self.table.save_is_replayed(is_replayed=True)
+        self.table.mark_complete(is_complete=True)
         await self.role.store.sync("replay")
+
+    def begin_serving(self, reason: Reason, *, is_switch: bool) -> None:
+        """Continue the tasks in the table, and accept new ones. `is_switch`: another node led before."""
+        # An open task stays with the worker that had it. If no result comes in time, `send_heartbeats` moves it.
+        for entry in self.table.entries.values():
+            if entry.is_done:
+                self.finished.add(entry.task)
+            else:
+                self.schedule.start_timeout(entry.task, entry.worker)
+        self.is_serving = True
+        if is_switch:
+            self.role.emit(Promoted(epoch=self.epoch, by=reason))
+        self.role.emit(Serving(epoch=self.epoch, tasks=len(self.table.entries), done=len(self.finished)))
+        if self.options.standby == "cold":
+            self.role.spawn(self.ship_checkpoints)
 
     # Staying the leader.
 
@@ -200,7 +197,7 @@ class LeaderTerm:
 
     async def accept(self, accept: Accept) -> None:
         """Accept a task, and answer when it is done. If the task came before, the client waits with the others."""
-        if accept.task in self.credited:
+        if accept.task in self.finished:
             await self.role.reply(accept, SubmitOk(run=self.table.entries[accept.task].run))
             return
         self.waiting.setdefault(accept.task, []).append(accept)
@@ -214,21 +211,21 @@ class LeaderTerm:
         """
         schedule = self.schedule
         schedule.queued[task] = None
-        if schedule.is_handing_out:
+        if self.is_handing_out:
             return
-        schedule.is_handing_out = True
+        self.is_handing_out = True
         while schedule.queued and not self.is_over:
             if self.options.assign_cost:
                 await self.role.sleep(self.options.assign_cost)
             worker = schedule.choose_worker()
             self.role.spawn(self.assign, schedule.pop_batch(worker), worker)
-        schedule.is_handing_out = False
+        self.is_handing_out = False
 
     async def assign(self, tasks: list[int], worker: str) -> None:
         """Save the assignment of these tasks, then send it to the worker. Skip tasks that were done meanwhile."""
         table = self.table.entries
         new_tasks = [task for task in tasks if task not in table]
-        open_tasks = [task for task in tasks if task not in table or not table[task].run]
+        open_tasks = [task for task in tasks if task not in table or not table[task].is_done]
         entries = [Entry(task, self.table.next_fence(task, self.epoch), worker) for task in open_tasks]
         if not entries or not await self.commit(entries):
             return
@@ -245,26 +242,26 @@ class LeaderTerm:
         """Count a worker's result if it is for the latest assignment. Release it once no takeover can lose it."""
         held = done.held
         if self.table.counts_as_result(held):
-            self.schedule.late_at.pop(done.src, None)
-            await self.credit(Entry(held.task, held.fence, done.src, held.run))
+            self.schedule.forgive(done.src)
+            await self.finish(Entry(held.task, held.fence, done.src, held.run))
         # A cold standby recovers from the workers what its checkpoint lacks. So a worker must keep its result until a
-        # checkpoint has it. In the other designs, a credited result is already on every disk that matters.
-        safe_tasks = self.checkpointed if self.options.standby == "cold" else self.credited
+        # checkpoint has it. In the other designs, the result of a finished task is already on every disk that matters.
+        safe_tasks = self.checkpointed if self.options.standby == "cold" else self.finished
         if held.task in safe_tasks:
             await self.role.send(done.src, Release(task=held.task))
 
-    async def credit(self, entry: Entry) -> None:
+    async def finish(self, entry: Entry) -> None:
         """Count this run of a task, and answer the clients that wait for it."""
-        self.schedule.running.pop(entry.task, None)
+        self.schedule.stop_timeout(entry.task)
         if await self.commit([entry]):
-            self.credited.add(entry.task)
+            self.finished.add(entry.task)
             self.role.emit(Finished(epoch=self.epoch, task=entry.task, run=entry.run))
             for request in self.waiting.pop(entry.task, []):
                 await self.role.reply(request, SubmitOk(run=entry.run))
 
     async def review(self, review: Review) -> None:
         """Return the run that counts for each task."""
-        runs = {str(task): self.table.entries[task].run for task in sorted(self.credited)}
+        runs = {str(task): self.table.entries[task].run for task in sorted(self.finished)}
         await self.role.reply(review, AuditOk(runs=runs))
 
     # Standbys.
@@ -304,8 +301,8 @@ class LeaderTerm:
         """Add to this table what a joining supervisor has and this one lacks, then send it the whole table."""
         for remote in join.entries:
             local = self.table.entries.get(remote.task)
-            if remote.run and (local is None or not local.run):
-                await self.credit(remote)
+            if remote.is_done and (local is None or not local.is_done):
+                await self.finish(remote)
             elif local is None:
                 await self.hand_out(remote.task)
 
@@ -321,11 +318,11 @@ class LeaderTerm:
             await self.role.sleep(self.options.checkpoint)
             number += 1
             entries = list(self.table.entries.values())
-            credited = set(self.credited)  # A copy: later results are not in this checkpoint.
+            finished = set(self.finished)  # A copy: later results are not in this checkpoint.
             await self.role.store.sync("checkpoint")
             shipped = [await self.send_checkpoint(standby, number, entries) for standby in self.standbys]
             if all(shipped):
-                self.checkpointed |= credited
+                self.checkpointed |= finished
 
     async def send_checkpoint(self, standby: str, number: int, entries: list[Entry]) -> bool:
         """Send a checkpoint to a standby. Return whether it is on its disk."""
@@ -337,58 +334,3 @@ class LeaderTerm:
             return False
         self.roster.standby_heard_at[standby] = self.clock.now()
         return True
-
-
-class RunningTask(NamedTuple):
-    """An assigned task whose result is due."""
-
-    deadline: float
-    worker: str
-
-
-class Schedule:
-    """Which tasks wait for a worker, and which worker must finish each of the others by when."""
-
-    def __init__(self, role: Role[LeaderWorkersOptions], clock: ForwardClock) -> None:
-        self.options = role.options
-        self.workers = role.placement["worker"]
-        self.random = role.random
-        self.clock = clock
-        self.queued: dict[int, None] = {}  # Tasks to assign, as an ordered set.
-        self.is_handing_out = False  # A call of `LeaderTerm.hand_out` is emptying the queue.
-        self.running: dict[int, RunningTask] = {}  # By task.
-        self.late_at: dict[str, float] = {}  # When each worker last missed a deadline.
-
-    def choose_worker(self) -> str:
-        """Return the worker with the fewest tasks. Prefer workers that were not late just now."""
-        penalty_start = self.clock.now() - LATE_PENALTY_S
-        timely = [worker for worker in self.workers if self.late_at.get(worker, -math.inf) <= penalty_start]
-        load = Counter(running.worker for running in self.running.values())
-        candidates = timely or self.workers
-        return min(candidates, key=lambda worker: (load[worker], self.random.random()))  # Ties are random.
-
-    def pop_batch(self, worker: str) -> list[int]:
-        """Remove and return the next tasks of the queue, and start their timeouts at this worker."""
-        tasks = list(islice(self.queued, self.options.batch))
-        for task in tasks:
-            del self.queued[task]
-            self.start_timeout(task, worker)
-        return tasks
-
-    def start_timeout(self, task: int, worker: str) -> None:
-        """Start the timeout of a task. It is long enough for one worker to do all assigned tasks.
-
-        A fixed timeout would fail under load. With 30 tasks of 10 ms at one worker, the last waits 300 ms, and would
-        miss a timeout of 150 ms. The leader would assign it again, and the first result would no longer count. That
-        adds work, so the backlog would never end.
-        """
-        timeout = max(self.options.task_timeout, len(self.running) * self.options.work)
-        self.running[task] = RunningTask(self.clock.now() + timeout, worker)
-
-    def pop_late(self) -> list[int]:
-        """Remove and return the tasks that have missed their deadline."""
-        now = self.clock.now()
-        late = [task for task, running in self.running.items() if running.deadline < now]
-        for task in late:
-            self.late_at[self.running.pop(task).worker] = now
-        return late

@@ -69,9 +69,14 @@ class Entry(msgspec.Struct, frozen=True):
     run: str = ""
 
     @property
+    def is_done(self) -> bool:
+        """Whether a run of the task counts."""
+        return bool(self.run)
+
+    @property
     def sort_key(self) -> tuple[bool, Fence]:
         """Return what orders the states of a task: an open one before a finished one, then by assignment."""
-        return bool(self.run), self.fence
+        return self.is_done, self.fence
 
 
 class Order(msgspec.Struct, frozen=True):

@@ -1,28 +1,27 @@
-"""The table of tasks of the pattern `leader-workers`, and which nodes have a copy of it.
+"""A supervisor's record of the tasks, in the pattern `leader-workers`.
 
-Each supervisor has a `TaskTable` on its disk. That of a standby is a copy of the leader's. The *arbiters* decide who
-may take over. They do so by the newest *view* on their disks, which names the leader and the standbys with a full copy.
-The leader keeps track of both in its `Roster`.
-
-A standby passes two stages before it may take over:
-
-    in step    The leader knows that the standby has saved the table, and sends it every change (`Roster.in_step`).
-    in sync    A view names the standby, so the arbiters know that too (`View.in_sync`).
-
-The leader must wait for these standbys at every change of its table. It cannot simply forget a silent one, which might
-then take over with an old table. Instead, it asks the arbiters to save a view without that standby, and waits for the
-standby until a quorum has done so.
+The `TaskTable` says who has each task, and whether it is done. It is on disk, and that of a standby is a copy of the
+leader's. The `Schedule` adds what only the leader needs, in memory: the queue, and the deadlines of the workers.
 """
 
-from dataclasses import dataclass, field
+import math
+from collections import Counter
+from itertools import islice
 from typing import NamedTuple
 
-from chaosctl.node.role import Store
-from chaosctl.patterns.applications.leader_workers.protocol import Entry, Fence, HeldTask, View, ViewId
+from chaosctl.node.clock import ForwardClock
+from chaosctl.node.role import Role, Store
+from chaosctl.patterns.applications.leader_workers.protocol import Entry, Fence, HeldTask, LeaderWorkersOptions
+
+LATE_PENALTY_S = 1.0
+"""Seconds for which a worker that was late gets no task, unless it finishes one."""
 
 
 class CopyVersion(NamedTuple):
-    """Which table a standby has installed. A higher version is newer."""
+    """Which table a standby has installed. A higher version is newer.
+
+    A *session* lasts from when a standby joins the leader of an epoch until that leader drops it.
+    """
 
     epoch: int = 0
     session: int = 0
@@ -41,7 +40,7 @@ class TaskTable:
         self.entries: dict[int, Entry] = {entry.task: entry for entry in store.scan("task/", Entry).values()}
         self.version: CopyVersion = store.get("joined", CopyVersion, CopyVersion())
         # False from when a cold standby takes over until it has added the workers' tasks to its old checkpoint.
-        self.is_replayed: bool = store.get("is-replayed", bool, True)
+        self.is_complete: bool = store.get("is-replayed", bool, True)
 
     def save(self, entry: Entry) -> None:
         """Add or replace the entry of a task."""
@@ -58,10 +57,10 @@ class TaskTable:
         self.version = version
         self.store.put("joined", version)
 
-    def save_is_replayed(self, *, is_replayed: bool) -> None:
+    def mark_complete(self, *, is_complete: bool) -> None:
         """Save whether the table has what the workers had when this node took over."""
-        self.is_replayed = is_replayed
-        self.store.put("is-replayed", is_replayed)
+        self.is_complete = is_complete
+        self.store.put("is-replayed", is_complete)
 
     def next_fence(self, task: int, epoch: int) -> Fence:
         """Return a fence that is higher than all earlier ones of this task."""
@@ -73,87 +72,66 @@ class TaskTable:
     def counts_as_result(self, held: HeldTask) -> bool:
         """Return whether a run counts: the task is open, and this is its latest assignment."""
         entry = self.entries.get(held.task)
-        return entry is not None and not entry.run and held.fence == entry.fence
+        return entry is not None and not entry.is_done and held.fence == entry.fence
 
 
-@dataclass
-class Roster:
-    """The nodes that follow a leader: arbiters that have its view, and standbys that have its table."""
+class RunningTask(NamedTuple):
+    """An assigned task whose result is due."""
 
-    target: View
-    """The view that the leader asks the arbiters to save."""
-    quorum: int
-    """How many arbiters decide."""
-    view: View = field(default_factory=View)
-    """The last view that a quorum of arbiters has on disk."""
-    arbiter_views: dict[str, ViewId] = field(default_factory=dict)
-    """The newest view that each arbiter has confirmed."""
-    arbiter_heard_at: dict[str, float] = field(default_factory=dict)
-    """When each arbiter last answered."""
-    sessions: dict[str, int] = field(default_factory=dict)
-    """The session of each standby. It begins when the standby joins, and ends when it falls silent."""
-    standby_heard_at: dict[str, float] = field(default_factory=dict)
-    """When each standby last answered."""
-    in_step: set[str] = field(default_factory=set)
-    """The standbys that have saved the table that they got when their session began."""
-    last_session: int = 0
-    """The number of the newest session, of any standby."""
+    deadline: float
+    worker: str
 
-    def record_arbiter(self, arbiter: str, view_id: ViewId, now: float) -> None:
-        """Remember which view an arbiter has on disk. The target becomes the current view once a quorum has it."""
-        self.arbiter_views[arbiter] = max(view_id, self.arbiter_views.get(arbiter, view_id))
-        self.arbiter_heard_at[arbiter] = now
-        if sum(saved >= self.target.sort_key for saved in self.arbiter_views.values()) >= self.quorum:
-            self.view = self.target
 
-    @property
-    def is_settled(self) -> bool:
-        """Return whether enough arbiters have the target."""
-        return self.view == self.target
+class Schedule:
+    """Which tasks wait for a worker, and which worker must finish each of the others by when."""
 
-    def is_backed(self, since: float) -> bool:
-        """Return whether enough arbiters have answered since this time."""
-        return sum(heard >= since for heard in self.arbiter_heard_at.values()) >= self.quorum
+    def __init__(self, role: Role[LeaderWorkersOptions], clock: ForwardClock) -> None:
+        self.options = role.options
+        self.workers = role.placement["worker"]
+        self.random = role.random
+        self.clock = clock
+        self.queued: dict[int, None] = {}  # Tasks to assign, as an ordered set.
+        self.running: dict[int, RunningTask] = {}  # By task.
+        self.late_at: dict[str, float] = {}  # When each worker last missed a deadline.
 
-    def begin_session(self, standby: str, now: float) -> int:
-        """Begin a session with a standby, and return its number. From now on the standby gets every change."""
-        self.last_session += 1
-        self.sessions[standby] = self.last_session
-        self.in_step.discard(standby)
-        self.standby_heard_at[standby] = now
-        return self.last_session
+    def choose_worker(self) -> str:
+        """Return the worker with the fewest tasks. Prefer workers that were not late just now."""
+        penalty_start = self.clock.now() - LATE_PENALTY_S
+        timely = [worker for worker in self.workers if self.late_at.get(worker, -math.inf) <= penalty_start]
+        load = Counter(running.worker for running in self.running.values())
+        candidates = timely or self.workers
+        return min(candidates, key=lambda worker: (load[worker], self.random.random()))  # Ties are random.
 
-    def mark_in_step(self, standby: str, session: int, now: float) -> None:
-        """Count a standby as in step, if it has saved what it got in its present session."""
-        if self.sessions.get(standby) == session:
-            self.in_step.add(standby)
-            self.standby_heard_at[standby] = now
+    def pop_batch(self, worker: str) -> list[int]:
+        """Remove and return the next tasks of the queue, and start their timeouts at this worker."""
+        tasks = list(islice(self.queued, self.options.batch))
+        for task in tasks:
+            del self.queued[task]
+            self.start_timeout(task, worker)
+        return tasks
 
-    def drop_silent(self, since: float) -> None:
-        """End the sessions of standbys that have not answered since this time."""
-        silent = [standby for standby in self.sessions if self.standby_heard_at[standby] < since]
-        for standby in silent:
-            del self.sessions[standby]
-            self.in_step.discard(standby)
+    def start_timeout(self, task: int, worker: str) -> None:
+        """Start the timeout of a task. It is long enough for one worker to do all assigned tasks.
 
-    def update_target(self) -> None:
-        """Set a new target if the standbys that are in step differ from those that the present target names.
-
-        The leader changes the view one step at a time: it sets no new target until a quorum has saved the last one.
+        A fixed timeout would fail under load. With 30 tasks of 10 ms at one worker, the last waits 300 ms, and would
+        miss a timeout of 150 ms. The leader would assign it again, and the first result would no longer count. That
+        adds work, so the backlog would never end.
         """
-        target = self.target
-        in_sync = (target.leader, *sorted(self.in_step))
-        if self.is_settled and in_sync != tuple(target.in_sync):
-            self.target = View(target.epoch, target.version + 1, target.leader, in_sync)
+        timeout = max(self.options.task_timeout, len(self.running) * self.options.work)
+        self.running[task] = RunningTask(self.clock.now() + timeout, worker)
 
-    def standbys_to_wait_for(self, acknowledged: set[str]) -> list[str]:
-        """Return the standbys that must still save a change of the table. Those in `acknowledged` have saved it.
+    def stop_timeout(self, task: int) -> None:
+        """Expect no result for this task any more."""
+        self.running.pop(task, None)
 
-        Every standby that might take over needs the change:
+    def pop_late(self) -> list[int]:
+        """Remove and return the tasks that have missed their deadline."""
+        now = self.clock.now()
+        late = [task for task, running in self.running.items() if running.deadline < now]
+        for task in late:
+            self.late_at[self.running.pop(task).worker] = now
+        return late
 
-        - A standby in `view` may take over now, even if the leader is trying to drop it.
-        - A standby in `target` may too, because some arbiters may have saved that view already.
-        - A standby with a session got its table earlier, and will enter a view without getting the table again.
-        """
-        successors = {*self.view.in_sync, *self.target.in_sync, *self.sessions}
-        return sorted(successors - acknowledged - {self.target.leader})
+    def forgive(self, worker: str) -> None:
+        """Treat a worker that was late like the others again."""
+        self.late_at.pop(worker, None)
