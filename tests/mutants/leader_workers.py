@@ -47,9 +47,9 @@ LEADER_WORKERS = (
         name="fail-back",
         edits=(
             Edit(
-                "Supervisor.may_follow",
-                old='if reason == "itself" and newest.leader not in ("", self.node_id):',
-                new="if False:",
+                "Candidacy.was_replaced",
+                old='return self.reason == "itself" and self.newest.leader not in ("", self.supervisor.node_id)',
+                new="return False",
             ),
         ),
         check="manual-means-manual",
@@ -125,8 +125,8 @@ LEADER_WORKERS = (
         name="stale-standby-leads",
         edits=(
             Edit(
-                "Supervisor.may_follow",
-                old='return self.options.standby != "hot" or not newest.leader or self.node_id in newest.in_sync',
+                "Candidacy.may_succeed",
+                old='return self.supervisor.options.standby != "hot" or is_up_to_date',
                 new="return True",
             ),
         ),
@@ -181,8 +181,8 @@ LEADER_WORKERS = (
         name="claims-without-quorum",
         edits=(
             Edit(
-                "Candidacy.may_claim",
-                old='if self.reason in {"detector", "election"} and suspecting < supervisor.quorum():',
+                "Candidacy.is_leader_wanted",
+                old='if self.reason in {"detector", "election"}:',
                 new="if False:",
             ),
         ),

@@ -77,106 +77,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
         """Return how many arbiters decide: a majority. Without a standby, no other node can lead, and one is enough."""
         return 1 if self.options.standby == "none" else majority(len(self.placement["arbiter"]))
 
-    # Standing by.
-
-    async def stand_by(self) -> None:
-        """Try to lead when there is a reason."""
-        while True:
-            # The pause varies, so that several standbys do not try at the same moment.
-            await self.sleep(self.options.heartbeat * self.random.uniform(0.75, 1.25))
-            if self.leader_term is not None:
-                continue
-            reason = self.reason_to_lead()
-            if reason is None:
-                continue
-            if not self.is_loaded:
-                await self.load()
-            if self.reason_to_lead() == reason:  # The leader may have come back meanwhile.
-                await self.ask_to_lead(reason)
-
-    async def load(self) -> None:
-        """Take the time that a cold standby needs to start its service, and to read its checkpoint."""
-        self.emit(Loading(tasks=len(self.table.entries)))
-        await self.sleep(self.options.start_cost + len(self.table.entries) / self.options.load_rate)
-        self.is_loaded = True
-
-    def reason_to_lead(self) -> Reason | None:
-        """Return why this node should try to lead, if it should."""
-        if self.has_led:
-            return "itself"
-        if self.is_ordered:
-            return "operator"
-        if not self.suspicion.is_suspected() or not self.may_switch():
-            return None
-        return "election" if self.options.switch == "election" else "detector"
-
-    def may_switch(self) -> bool:
-        """Return whether this node may take over from a silent leader without an operator's order."""
-        return self.options.standby != "none" and self.options.switch != "manual"
-
-    async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
-        """Obey an operator: `promote` makes a standby lead."""
-        if command == "promote" and self.options.standby != "none":
-            self.is_ordered = self.leader_term is None
-
-    async def ask_to_lead(self, reason: Reason) -> None:
-        """Try to win a new epoch, and lead it."""
-        if reason == "election":  # All supervisors may try. Random pauses make it likely that one is alone.
-            await self.sleep(self.random.uniform(0, self.options.suspect))
-            if self.reason_to_lead() != reason:
-                return
-        self.survey_count += 1
-        candidacy = Candidacy(self, reason, self.survey_count)
-        self.candidacy = candidacy
-        newest = await candidacy.win()
-        self.candidacy = None
-        if newest is not None:
-            self.is_ordered = False
-            self.save_has_led(has_led=True)
-            self.leader_term = LeaderTerm(self, self.table, self.clock, epoch=candidacy.epoch, quorum=self.quorum())
-            await self.leader_term.begin(newest, reason)
-
-    def may_follow(self, newest: View, reason: Reason) -> bool:
-        """Return whether this node may succeed the leader of the newest view.
-
-        A former leader that restarts (reason "itself") may go on only if nobody else has led since. If somebody has,
-        this method also clears `has_led`, so that the node becomes a standby and stops trying.
-
-        A hot standby may take over only if the view lists it as up to date. Otherwise its table may lack tasks that
-        clients were told of. Before the first leader, there is no table to lack.
-        """
-        if reason == "itself" and newest.leader not in ("", self.node_id):
-            self.save_has_led(has_led=False)  # Another node has led since. This one does not take over from it.
-            return False
-        return self.options.standby != "hot" or not newest.leader or self.node_id in newest.in_sync
-
-    async def on_told(self, report: Told) -> None:
-        """Count the answer of an arbiter, unless it belongs to an earlier attempt."""
-        if self.candidacy is not None and report.survey == self.candidacy.survey:
-            self.candidacy.reports[report.src] = report
-
-    async def on_claimed(self, claimed: Claimed) -> None:
-        """Count the promise of an arbiter, unless it belongs to an earlier attempt."""
-        if self.candidacy is not None and claimed.epoch == self.candidacy.epoch:
-            self.candidacy.promises[claimed.src] = claimed
-
-    async def on_deposed(self, deposed: Deposed) -> None:
-        """Learn of a higher epoch."""
-        self.adopt_epoch(deposed.epoch)
-
-    def adopt_epoch(self, epoch: int) -> None:
-        """Enter a higher epoch. This node then leads no older one."""
-        if epoch > self.epoch:
-            self.epoch = epoch
-            self.store.put("epoch", epoch)
-            self.step_down("newer-epoch")
-
-    def step_down(self, why: str) -> None:
-        """Stop leading, and tell waiting clients."""
-        if self.leader_term is not None:
-            self.leader_term.end(why)
-            self.leader_term = None
-            self.suspicion = Suspicion(self)
+    # Standing by: keeping a copy of the leader's table.
 
     async def on_beat(self, beat: Beat) -> None:
         """Follow the leader of the newest epoch: confirm it, or join it."""
@@ -229,10 +130,99 @@ class Supervisor(Role[LeaderWorkersOptions]):
         await self.install(checkpoint.entries, version)
         await self.reply(checkpoint, CheckpointOk())
 
+    # Taking over, and stepping down.
+
+    async def stand_by(self) -> None:
+        """Try to lead when there is a reason."""
+        while True:
+            # The pause varies, so that several standbys do not try at the same moment.
+            await self.sleep(self.options.heartbeat * self.random.uniform(0.75, 1.25))
+            if self.leader_term is not None:
+                continue
+            reason = self.reason_to_lead()
+            if reason is None:
+                continue
+            if not self.is_loaded:
+                await self.load()
+            if self.reason_to_lead() == reason:  # The leader may have come back meanwhile.
+                await self.ask_to_lead(reason)
+
+    async def load(self) -> None:
+        """Take the time that a cold standby needs to start its service, and to read its checkpoint."""
+        self.emit(Loading(tasks=len(self.table.entries)))
+        await self.sleep(self.options.start_cost + len(self.table.entries) / self.options.load_rate)
+        self.is_loaded = True
+
+    def reason_to_lead(self) -> Reason | None:
+        """Return why this node should try to lead, if it should."""
+        if self.has_led:
+            return "itself"
+        if self.is_ordered:
+            return "operator"
+        if not self.suspicion.is_suspected() or not self.may_switch():
+            return None
+        return "election" if self.options.switch == "election" else "detector"
+
+    def may_switch(self) -> bool:
+        """Return whether this node may take over from a silent leader without an operator's order."""
+        return self.options.standby != "none" and self.options.switch != "manual"
+
+    async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
+        """Obey an operator: `promote` makes a standby lead."""
+        if command == "promote" and self.options.standby != "none":
+            self.is_ordered = self.leader_term is None
+
+    async def ask_to_lead(self, reason: Reason) -> None:
+        """Try to win a new epoch, and lead it."""
+        if reason == "election":  # All supervisors may try. Random pauses make it likely that one is alone.
+            await self.sleep(self.random.uniform(0, self.options.suspect))
+            if self.reason_to_lead() != reason:
+                return
+        self.survey_count += 1
+        candidacy = Candidacy(self, reason, self.survey_count)
+        self.candidacy = candidacy
+        has_won = await candidacy.win()
+        self.candidacy = None
+        if has_won:
+            self.is_ordered = False
+            self.save_has_led(has_led=True)
+            self.leader_term = LeaderTerm(self, self.table, self.clock, epoch=candidacy.epoch, quorum=self.quorum())
+            await self.leader_term.begin(candidacy.newest, reason)
+        elif candidacy.was_replaced():
+            self.save_has_led(has_led=False)  # So it stops trying, and becomes a standby.
+
     def save_has_led(self, *, has_led: bool) -> None:
         """Save whether this node was the last leader, as far as it knows. This is on disk with the next sync."""
         self.has_led = has_led
         self.store.put("has-led", has_led)
+
+    async def on_told(self, report: Told) -> None:
+        """Count the answer of an arbiter, unless it belongs to an earlier attempt."""
+        if self.candidacy is not None and report.survey == self.candidacy.survey:
+            self.candidacy.reports[report.src] = report
+
+    async def on_claimed(self, claimed: Claimed) -> None:
+        """Count the promise of an arbiter, unless it belongs to an earlier attempt."""
+        if self.candidacy is not None and claimed.epoch == self.candidacy.epoch:
+            self.candidacy.promises[claimed.src] = claimed
+
+    async def on_deposed(self, deposed: Deposed) -> None:
+        """Learn of a higher epoch."""
+        self.adopt_epoch(deposed.epoch)
+
+    def adopt_epoch(self, epoch: int) -> None:
+        """Enter a higher epoch. This node then leads no older one."""
+        if epoch > self.epoch:
+            self.epoch = epoch
+            self.store.put("epoch", epoch)
+            self.step_down("newer-epoch")
+
+    def step_down(self, why: str) -> None:
+        """Stop leading, and tell waiting clients."""
+        if self.leader_term is not None:
+            self.leader_term.end(why)
+            self.leader_term = None
+            self.suspicion = Suspicion(self)
 
     # Leading.
 
@@ -303,17 +293,21 @@ class Candidacy:
         self.reason = reason
         self.survey = survey
         self.epoch = 0  # Chosen after the survey.
+        self.newest = View()  # The newest view that the arbiters have reported.
         self.reports: dict[str, Told] = {}  # By arbiter.
         self.promises: dict[str, Claimed] = {}  # By arbiter.
 
-    async def win(self) -> View | None:
-        """Return the newest view before the epoch that this node has won, or None if it has not won."""
+    async def win(self) -> bool:
+        """Run both rounds, and return whether this node may lead `epoch`."""
         supervisor = self.supervisor
         for arbiter in supervisor.placement["arbiter"]:
             await supervisor.send(arbiter, Ask(survey=self.survey))
         await self.wait_for_majority(self.reports)
-        if not self.may_claim():
-            return None
+        if not self.is_leader_wanted():
+            return False
+        self.newest = max((report.view for report in self.reports.values()), key=lambda view: view.sort_key)
+        if not self.may_succeed():
+            return False
 
         epoch = max(supervisor.epoch, *(report.view.epoch for report in self.reports.values())) + 1
         self.epoch = epoch
@@ -323,10 +317,9 @@ class Candidacy:
             await supervisor.send(arbiter, Claim(epoch=epoch))
         await self.wait_for_majority(self.promises)
         if len(self.promises) < supervisor.quorum() or supervisor.epoch != self.epoch:
-            return None
-
-        newest = max((promise.view for promise in self.promises.values()), key=lambda view: view.sort_key)
-        return newest if supervisor.may_follow(newest, self.reason) else None
+            return False
+        self.newest = max((promise.view for promise in self.promises.values()), key=lambda view: view.sort_key)
+        return self.may_succeed()
 
     async def wait_for_majority(self, answers: Sized) -> None:
         """Wait until a majority of the arbiters has answered, or until a silent leader would be suspected."""
@@ -335,13 +328,24 @@ class Candidacy:
         while len(answers) < supervisor.quorum() and supervisor.clock.now() < deadline:
             await supervisor.sleep(supervisor.options.retry / POLLS_PER_RETRY)
 
-    def may_claim(self) -> bool:
-        """Return whether a majority has answered, and nothing speaks against a new leader."""
-        supervisor = self.supervisor
-        if len(self.reports) < supervisor.quorum():
+    def is_leader_wanted(self) -> bool:
+        """Return whether a majority has answered the survey and, if silence is the reason, misses the leader too."""
+        quorum = self.supervisor.quorum()
+        if self.reason in {"detector", "election"}:
+            return sum(report.is_suspected for report in self.reports.values()) >= quorum
+        return len(self.reports) >= quorum
+
+    def may_succeed(self) -> bool:
+        """Return whether this node may succeed the leader of the newest view.
+
+        A hot standby may only if that view lists it as up to date. Otherwise its table may lack tasks that clients were
+        told of. Before the first leader, there is no table to lack.
+        """
+        if self.was_replaced():
             return False
-        suspecting = sum(1 for report in self.reports.values() if report.is_suspected)
-        if self.reason in {"detector", "election"} and suspecting < supervisor.quorum():
-            return False  # Others hear the leader: only this node does not.
-        newest = max((report.view for report in self.reports.values()), key=lambda view: view.sort_key)
-        return supervisor.may_follow(newest, self.reason)
+        is_up_to_date = not self.newest.leader or self.supervisor.node_id in self.newest.in_sync
+        return self.supervisor.options.standby != "hot" or is_up_to_date
+
+    def was_replaced(self) -> bool:
+        """Return whether this node is a former leader that restarts (reason "itself"), and another has led since."""
+        return self.reason == "itself" and self.newest.leader not in ("", self.supervisor.node_id)
