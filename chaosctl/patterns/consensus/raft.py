@@ -285,7 +285,7 @@ class Replica(Voter):
         self.enter_term(append.term)
         prev_log_term, prev_log_index = append.prev_log
         if append.term < self.current_term:  # Step 1.
-            # Round 0 confirms nothing: a round of an earlier term must not count in this one (see `Voter.on_heartbeat`).
+            # Round 0 confirms nothing: an earlier term's round must not count in this one (see `Voter.on_heartbeat`).
             await self.reject(append, round_=0)
             return
         self.follow(append.src)
