@@ -86,7 +86,7 @@ RAFT = (
         edits=(
             Edit(
                 "ReadIndexStore.on_read",
-                old="await self.ask_leader(read, AskSlot(client=read.src, number=read.msg_id or 0))",
+                old="await self.ask_leader(read, AskSlot(client=client, number=number))",
                 new="await self.reply(read, ReadOk(value=self.machine.data.get(read.key)))",
             ),
         ),

@@ -25,10 +25,11 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
+from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import Role
 from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
 
-# Commands and snapshots, and the messages between a store and the log below it.
+# The state machine: commands, and the state that they lead to.
 
 
 Action = Literal["noop", "read", "write", "cas"]
@@ -70,6 +71,58 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 
 EMPTY_SNAPSHOT = Snapshot(slot=0, data=[], done=[])
+
+
+class Machine:
+    """The value of each key, and the last command of each client with its result."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self.slot = snapshot.slot
+        self.data: dict[int | str, Any] = dict(snapshot.data)
+        self.last_commands: dict[str, LastCommand] = {last.client: last for last in snapshot.done}
+
+    def snapshot(self) -> Snapshot:
+        """Return the state after the last slot applied."""
+        return Snapshot(self.slot, list(self.data.items()), list(self.last_commands.values()))
+
+    def apply(self, command: Command) -> None:
+        """Apply the command of the next slot. If it was applied before, it has no effect."""
+        self.slot += 1
+        if command.f != "noop" and not self.is_applied(command.client, command.number):
+            self.last_commands[command.client] = self.execute(command)
+
+    def execute(self, command: Command) -> LastCommand:
+        """Carry out a command, and return it with its result."""
+        old_value = self.data.get(command.key)
+        if command.f == "read":
+            return LastCommand(command.client, command.number, "read", result=old_value)
+        if command.f == "cas" and old_value != command.expected:
+            return LastCommand(command.client, command.number, "refused", result=old_value)
+        self.data[command.key] = command.value
+        return LastCommand(command.client, command.number, command.f)
+
+    def is_applied(self, client: str, number: int) -> bool:
+        """Return whether this command of a client, or a later one, was applied.
+
+        A client sends one request at a time, with growing numbers. If a later one was applied, the client has stopped
+        waiting for this one, which must then have no effect any more.
+        """
+        return client in self.last_commands and self.last_commands[client].number >= number
+
+    def answer(self, client: str) -> Message:
+        """Return the answer to a client's last command."""
+        match self.last_commands[client]:
+            case LastCommand(f="read", result=result):
+                return ReadOk(value=result)
+            case LastCommand(f="write"):
+                return WriteOk()
+            case LastCommand(f="cas"):
+                return CasOk()
+            case refused:
+                return Error(code=ErrorCode.PRECONDITION_FAILED, text=f"found {refused.result!r}")
+
+
+# Messages between a store and the log below it, and events.
 
 
 class LeaderIs(Message):
@@ -172,59 +225,7 @@ class SnapshotInstalled(Event, tag="installed"):
     index: int
 
 
-# The state machine.
-
-
-class Machine:
-    """The value of each key, and the last command of each client with its result."""
-
-    def __init__(self, snapshot: Snapshot) -> None:
-        self.slot = snapshot.slot
-        self.data: dict[int | str, Any] = dict(snapshot.data)
-        self.last_commands: dict[str, LastCommand] = {last.client: last for last in snapshot.done}
-
-    def snapshot(self) -> Snapshot:
-        """Return the state after the last slot applied."""
-        return Snapshot(self.slot, list(self.data.items()), list(self.last_commands.values()))
-
-    def apply(self, command: Command) -> None:
-        """Apply the command of the next slot. If it was applied before, it has no effect."""
-        self.slot += 1
-        if command.f != "noop" and not self.is_applied(command.client, command.number):
-            self.last_commands[command.client] = self.execute(command)
-
-    def is_applied(self, client: str, number: int) -> bool:
-        """Return whether this command of a client, or a later one, was applied.
-
-        A client sends one request at a time, with growing numbers. If a later one was applied, the client has stopped
-        waiting for this one, which must then have no effect any more.
-        """
-        return client in self.last_commands and self.last_commands[client].number >= number
-
-    def answer(self, client: str) -> Message:
-        """Return the answer to a client's last command."""
-        match self.last_commands[client]:
-            case LastCommand(f="read", result=result):
-                return ReadOk(value=result)
-            case LastCommand(f="write"):
-                return WriteOk()
-            case LastCommand(f="cas"):
-                return CasOk()
-            case refused:
-                return Error(code=ErrorCode.PRECONDITION_FAILED, text=f"found {refused.result!r}")
-
-    def execute(self, command: Command) -> LastCommand:
-        """Carry out a command, and return it with its result."""
-        old_value = self.data.get(command.key)
-        if command.f == "read":
-            return LastCommand(command.client, command.number, "read", result=old_value)
-        if command.f == "cas" and old_value != command.expected:
-            return LastCommand(command.client, command.number, "refused", result=old_value)
-        self.data[command.key] = command.value
-        return LastCommand(command.client, command.number, command.f)
-
-
-# The replica: it learns the log, applies it, and serves clients.
+# The store: it learns the log, applies it, and serves clients.
 
 
 MAX_CATCH_UP_SLOTS = 200
@@ -251,7 +252,7 @@ class LogStoreOptions(Protocol):
 
 
 class LogStore(Role[LogStoreOptions]):
-    """A node's copy of the store.
+    """A node's copy of the key-value store: its `machine`. As in every role, `self.store` is the node's disk.
 
     It does not sync chosen commands before it answers: a majority has them, and after a crash it asks for them again.
     With the option `snapshot` it saves its state from time to time, and deletes the commands before.
@@ -274,23 +275,24 @@ class LogStore(Role[LogStoreOptions]):
 
     async def on_read(self, read: Read) -> None:
         """Put a read into the log."""
-        await self.submit(read, Command(read.src, read.msg_id or 0, "read", read.key))
+        await self.submit(read, "read")
 
     async def on_write(self, write: Write) -> None:
         """Put a write into the log."""
-        await self.submit(write, Command(write.src, write.msg_id or 0, "write", write.key, write.value))
+        await self.submit(write, "write", value=write.value)
 
     async def on_cas(self, cas: Cas) -> None:
         """Put a compare-and-set into the log."""
-        await self.submit(cas, Command(cas.src, cas.msg_id or 0, "cas", cas.key, value=cas.to, expected=cas.from_))
+        await self.submit(cas, "cas", value=cas.to, expected=cas.from_)
 
-    async def submit(self, request: Message, command: Command) -> None:
-        """Submit a command to the leader, and answer the client when it is applied here."""
-        await self.ask_leader(request, Submit(command=command))
+    async def submit(self, request: Read | Write | Cas, f: Action, value: Any = None, expected: Any = None) -> None:
+        """Submit a request as a command to the leader, and answer the client when it is applied here."""
+        client, number = request_id_of(request)
+        await self.ask_leader(request, Submit(command=Command(client, number, f, request.key, value, expected)))
 
     async def ask_leader(self, request: Message, question: Message) -> None:
         """Send the leader what a client's request needs, again and again until the client has its answer."""
-        request_id = (request.src, request.msg_id or 0)
+        request_id = request_id_of(request)
         if self.machine.is_applied(*request_id) or request_id in self.waiting:
             return  # The request came twice.
         if not self.leader:
@@ -409,7 +411,8 @@ class ReadIndexStore(LogStore):
 
     async def on_read(self, read: Read) -> None:
         """Ask the leader for a slot."""
-        await self.ask_leader(read, AskSlot(client=read.src, number=read.msg_id or 0))
+        client, number = request_id_of(read)
+        await self.ask_leader(read, AskSlot(client=client, number=number))
 
     async def on_slot_is(self, answer: SlotIs) -> None:
         """Let the read wait until the slot is applied here."""
