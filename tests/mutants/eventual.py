@@ -30,8 +30,8 @@ EVENTUAL = (
                 "Replica.next_stamp",
                 old="return Stamp(previous.time + 1, self.actor)",
                 new="""
-                self.last_reading += 1
-                return Stamp(self.last_reading, self.actor)
+                self.last_stamp_time += 1
+                return Stamp(self.last_stamp_time, self.actor)
                 """,
             ),
         ),
@@ -217,7 +217,7 @@ EVENTUAL = (
         edits=(
             Edit(
                 "Replica.merge_in",
-                old="newer = {key: self.merge(self.copies.get(key), state) or state for key, state in states.items()}",
+                old="newer = {key: self.merge(self.copies.get(key), state) for key, state in states.items()}",
                 new="newer = states",
             ),
         ),

@@ -203,6 +203,7 @@ class Round:
     is_answered: bool = False
 
 
+UpdateRequest = Write | Increment | Add | Remove
 StateT = TypeVar("StateT", Latest, Siblings, Elements, Counter)
 
 MIN_TICK_S = 1e-6
@@ -216,11 +217,19 @@ round with the same number.
 """
 
 
+def full_key(client_key: int | str) -> str:
+    """Return a key as it is on disk and in all messages between nodes: `key/7` for a client's key 7."""
+    return f"key/{client_key}"
+
+
 class Replica(Role["EventualOptions"]):
     """Coordinates requests for all keys, and has a copy of some or all of them.
 
     Clients send no versions. So a write replaces what its coordinator knew: its own copy, and what it has read or
     written for clients before.
+
+    The methods come in four parts, in the order in which a write passes them: a client's request becomes a new state,
+    the coordinator sends it out in a `Round`, each replica merges it, and gossip spreads it to those that missed it.
     """
 
     async def start(self) -> None:
@@ -234,7 +243,7 @@ class Replica(Role["EventualOptions"]):
         self.client_states: dict[str, State] = {}  # What clients have read and written here since the start.
         self.rounds: dict[int, Round] = {}
         self.last_round = self.random.getrandbits(32) << ROUND_BITS
-        self.last_reading = 0.0  # The latest wall-clock timestamp that this node gave to a write.
+        self.last_stamp_time = 0.0  # With wall clocks: the time that this node gave to its latest write.
         for key in self.copies:
             self.record_version(key)
         if self.options.gossip:
@@ -244,59 +253,57 @@ class Replica(Role["EventualOptions"]):
 
     async def on_read(self, read: Read) -> None:
         """Read all replicas, and answer with the merged state of the first R."""
-        await self.begin_round(Round(read, f"key/{read.key}", quorum=self.options.r, success_reply=ReadOk(value=None)))
+        await self.begin_round(Round(read, full_key(read.key), quorum=self.options.r, success_reply=ReadOk(value=None)))
 
     async def on_write(self, write: Write) -> None:
         """Store a new version at all replicas. It replaces what this node knows."""
-        key = f"key/{write.key}"
         if self.options.conflict == "siblings":
-            siblings = self.known_state(key, Siblings)
+            siblings = self.known_state(write, Siblings)
             replaced = siblings.values()
             state = siblings.write(self.actor, write.value)
             await self.update(write, state, WriteOk(), replaced)
         else:
-            latest = self.known_state(key, Latest)
+            latest = self.known_state(write, Latest)
             await self.update(write, Latest(self.next_stamp(latest.stamp), write.value), WriteOk(), [latest.value])
 
     async def on_increment(self, increment: Increment) -> None:
         """Add the amount to this actor's sums."""
-        counter = self.known_state(f"key/{increment.key}", Counter)
+        counter = self.known_state(increment, Counter)
         await self.update(increment, counter.increment(self.actor, increment.amount), IncrementOk())
 
     async def on_add(self, add: Add) -> None:
         """Add the element."""
-        elements = self.known_state(f"key/{add.key}", Elements)
+        elements = self.known_state(add, Elements)
         await self.update(add, elements.add(self.actor, add.element), AddOk())
 
     async def on_remove(self, remove: Remove) -> None:
         """Remove the element, as far as this node knows it."""
-        elements = self.known_state(f"key/{remove.key}", Elements)
+        elements = self.known_state(remove, Elements)
         if remove.element not in elements.read():
             raise RpcError(ErrorCode.KEY_DOES_NOT_EXIST, "nobody has shown that element here")
         await self.update(remove, elements.remove(remove.element), RemoveOk())
 
-    def known_state(self, key: str, kind: type[StateT]) -> StateT:
-        """Return what this node knows of a key: its own copy, and what clients have read and written here."""
-        state = self.merge(self.copies.get(key), self.client_states.get(key))
+    def known_state(self, request: UpdateRequest, kind: type[StateT]) -> StateT:
+        """Return what this node knows of a request's key: its copy, and what clients have read and written here."""
+        key = full_key(request.key)
+        state = self.merge_all([self.copies.get(key), self.client_states.get(key)])
         return state if isinstance(state, kind) else kind()
 
     def next_stamp(self, previous: Stamp) -> Stamp:
         """Return a new timestamp: above the one that is replaced, or the time of this node's clock."""
         if self.options.stamps == "lamport":
             return Stamp(previous.time + 1, self.actor)
-        self.last_reading = max(self.now(), self.last_reading + MIN_TICK_S)
-        return Stamp(self.last_reading, self.actor)
+        self.last_stamp_time = max(self.now(), self.last_stamp_time + MIN_TICK_S)
+        return Stamp(self.last_stamp_time, self.actor)
 
-    async def update(
-        self, request: Write | Increment | Add | Remove, state: State, reply: Message, replaced: Iterable[Any] = ()
-    ) -> None:
+    async def update(self, request: UpdateRequest, state: State, reply: Message, replaced: Iterable[Any] = ()) -> None:
         """Store a new state at all replicas, unless the request came twice.
 
         `replaced` has the values that a write overwrites. The event `Replaced` reports them to the checks.
         """
         if not claim_request(self.store, request):
             return
-        key = f"key/{request.key}"
+        key = full_key(request.key)
         self.client_states[key] = state
         if isinstance(request, Write):
             self.emit(Replaced(key=request.key, value=request.value, values=list(replaced)))
@@ -365,10 +372,10 @@ class Replica(Role["EventualOptions"]):
 
         A later write through this node must replace what the client has read, even if the copy here is older.
         """
-        state = reduce(self.merge, round_.answers.values(), None)
+        state = self.merge_all(round_.answers.values())
         if round_.update is not None or state is None:
             return round_.success_reply
-        self.client_states[round_.key] = self.merge(self.client_states.get(round_.key), state) or state
+        self.client_states[round_.key] = self.merge(self.client_states.get(round_.key), state)
         return ReadOk(value=state.read())
 
     async def expire(self, number: int) -> None:
@@ -394,7 +401,7 @@ class Replica(Role["EventualOptions"]):
         round_ = self.rounds.pop(number, None)
         if round_ is None or round_.update is not None or not self.options.read_repair:
             return
-        newest = reduce(self.merge, round_.answers.values(), None)
+        newest = self.merge_all(round_.answers.values())
         for replica, state in round_.answers.items():
             if newest is not None and state != newest:
                 await self.send(replica, Newer(states={round_.key: newest}))
@@ -417,7 +424,7 @@ class Replica(Role["EventualOptions"]):
 
     async def merge_in(self, states: dict[str, State]) -> None:
         """Merge states into the copies here, and return when they are on disk."""
-        newer = {key: self.merge(self.copies.get(key), state) or state for key, state in states.items()}
+        newer = {key: self.merge(self.copies.get(key), state) for key, state in states.items()}
         changed = [key for key, state in newer.items() if state != self.copies.get(key)]
         for key in changed:
             self.copies[key] = newer[key]
@@ -431,9 +438,14 @@ class Replica(Role["EventualOptions"]):
         encoded = msgspec.json.encode(self.copies[key], order="deterministic")
         self.emit(Stored(key=key.removeprefix("key/"), version=crc32(encoded)))
 
-    def merge(self, one: State | None, other: State | None) -> State | None:
+    def merge(self, one: State | None, other: State) -> State:
         """Merge two states. This is a method so that a broken variant can replace it."""
         return merge_states(one, other)
+
+    def merge_all(self, states: Iterable[State | None]) -> State | None:
+        """Merge the states that are not missing."""
+        present = [state for state in states if state is not None]
+        return reduce(self.merge, present) if present else None
 
     # Anti-entropy (the paper's section 4.7), without Merkle trees: a random node, push and pull (A. Demers and others,
     # "Epidemic Algorithms for Replicated Database Maintenance", 1987, section 1.3).
@@ -459,7 +471,7 @@ class Replica(Role["EventualOptions"]):
         for key, ours in self.shared_with(push.src).items():
             theirs = push.states.get(key)
             merged = self.merge(theirs, ours)
-            if merged is not None and merged != theirs:
+            if merged != theirs:
                 missed[key] = merged
         await self.merge_in(push.states)
         if missed:
@@ -496,7 +508,7 @@ class Handoff(Role["EventualOptions"]):
         """
         name = f"hint/{hint.replica}/{hint.key}"
         before = self.hints[name].state if name in self.hints else None
-        self.hints[name] = MissedUpdate(hint.replica, hint.key, merge_states(before, hint.state) or hint.state)
+        self.hints[name] = MissedUpdate(hint.replica, hint.key, merge_states(before, hint.state))
         self.store.put(name, self.hints[name])
         await self.store.sync("hint")
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))

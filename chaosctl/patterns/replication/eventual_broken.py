@@ -10,7 +10,7 @@ class TiesByArrival(Replica):
 
     violates = "convergence"
 
-    def merge(self, one: State | None, other: State | None) -> State | None:
+    def merge(self, one: State | None, other: State) -> State:
         """Ignore the writer in the timestamp."""
         if isinstance(one, Latest) and isinstance(other, Latest) and one.stamp.time == other.stamp.time:
             return one
