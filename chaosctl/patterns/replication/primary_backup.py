@@ -133,21 +133,27 @@ class Server(Role["PrimaryBackupOptions"]):
 
     The number of each client's last write is copied with the data. So a write that comes twice has one effect, also
     after a promotion.
+
+    `view` is the view that the data here belong to. `newest_view` is the newest that this server has heard of, and is
+    ahead while the server is not part of it. The primary of the newest view *leads*, that is, serves clients, once its
+    backup has agreed.
     """
 
     async def start(self) -> None:
         """Restart in the view that was synced. Its primary does not lead before the backup has agreed."""
         self.view: View = self.store.get("view", View, View(1, *self.nodes[:2]))
-        self.newest_view = self.view  # Ahead of `view` while this server is not part of the newest one.
-        self.base: int = self.store.get("base", int, 0)  # The last write before this server went on alone.
+        self.newest_view = self.view
+        self.is_leading = False
+        self.suspicion = Suspicion(self)  # Watches the other copy, from its first heartbeat on.
+
         self.entries: Entries = self.store.scan("key/", Entry) | self.store.scan("client/", Entry)
         self.last_sequence = highest_sequence(self.entries)
-        self.copied_up_to = 0  # In mode "asynchronous": the last write that the backup has confirmed.
-        # The entries that may be newer than `copied_up_to`. Keeping them apart saves a scan of all entries per batch.
+        self.base: int = self.store.get("base", int, 0)  # The last write before this server went on alone.
+
+        # For mode "asynchronous": the last write that the backup has confirmed, and the entries that may be newer.
+        self.copied_up_to = 0
         self.uncopied = dict(self.entries)
-        self.is_leading = False  # This server is the primary and serves clients: see `confirm_view`.
-        # Watches the other copy's heartbeats, and suspects it if they stop. It watches nobody until the first one.
-        self.suspicion = Suspicion(self)
+
         self.spawn(self.send_heartbeats)
         if self.options.mode == "asynchronous":
             self.spawn(self.replicate_periodically)
@@ -193,19 +199,6 @@ class Server(Role["PrimaryBackupOptions"]):
         await self.confirm_write(view, entries)
         await self.reply(write, WriteOk())
 
-    async def confirm_read(self, view: View, entries: Entries) -> None:
-        """Return when the backup has what a read returns, and is in this view."""
-        await self.wait_for_backup(view, entries)
-
-    async def confirm_write(self, view: View, entries: Entries) -> None:
-        """Return when the backup has a write."""
-        await self.wait_for_backup(view, entries)
-
-    async def wait_for_backup(self, view: View, entries: Entries) -> None:
-        """Return when the backup has these entries; raises RpcError if it does not confirm: the outcome is unknown."""
-        if self.options.mode == "synchronous" and view.backup and not await self.replicate(view, entries):
-            raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm")
-
     def refuse_unless_leading(self) -> None:
         """Refuse a request before anything is written, if the backup cannot confirm it anyway."""
         assert not self.is_leading or self.is_primary(), "only the primary of the newest view leads"
@@ -219,6 +212,21 @@ class Server(Role["PrimaryBackupOptions"]):
         """
         return await self.rpc(self.newest_view.primary, request, 2 * self.options.request_timeout, answer)
 
+    # Reads and writes wait alike. There are two methods so that a broken variant can skip only one.
+
+    async def confirm_read(self, view: View, entries: Entries) -> None:
+        """Return when the backup has what a read returns, and is in this view."""
+        await self.wait_for_backup(view, entries)
+
+    async def confirm_write(self, view: View, entries: Entries) -> None:
+        """Return when the backup has a write."""
+        await self.wait_for_backup(view, entries)
+
+    async def wait_for_backup(self, view: View, entries: Entries) -> None:
+        """Return when the backup has these entries; raises RpcError if it does not confirm: the outcome is unknown."""
+        if self.options.mode == "synchronous" and view.backup and not await self.replicate(view, entries):
+            raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm")
+
     # The two copies.
 
     async def replicate(self, view: View, entries: Entries) -> bool:
@@ -229,18 +237,6 @@ class Server(Role["PrimaryBackupOptions"]):
         except RpcError:
             return False
         return True
-
-    async def replicate_periodically(self) -> None:
-        """In mode "asynchronous": send the backup the writes that it has not confirmed."""
-        while True:
-            await self.sleep(self.options.lag)
-            view = self.view
-            if not self.is_leading or not view.backup:
-                continue
-            batch = {row: entry for row, entry in self.uncopied.items() if entry.sequence > self.copied_up_to}
-            self.uncopied = dict(batch)
-            if batch and await self.replicate(view, batch) and view == self.view:
-                self.copied_up_to = highest_sequence(batch)
 
     async def on_replicate(self, request: Replicate) -> None:
         """Save newer entries before the answer. Refuse the primary of another view."""
@@ -266,7 +262,7 @@ class Server(Role["PrimaryBackupOptions"]):
         for row, entry in entries.items():
             self.store.put(row, entry)
 
-    # Views.
+    # Keeping a view.
 
     async def send_heartbeats(self) -> None:
         """As the primary of the newest view, announce it, and lead while the backup agrees."""
@@ -314,26 +310,12 @@ class Server(Role["PrimaryBackupOptions"]):
         elif announce.view > self.view and self.node_id in self.nodes[:2]:
             await self.send(announce.src, Join(view=announce.view))
 
+    # Changing the view: one copy goes on alone, and the other joins it again.
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `promote` lets the backup go on alone. It then refuses the old primary."""
         if command == "promote" and self.view == self.newest_view and self.view.backup == self.node_id:
             self.go_alone()
-
-    async def watch_partner(self) -> None:
-        """With an automatic switch, go on alone when the other copy is suspected. In a partition, this is wrong.
-
-        `suspicion.node` is None until this server has heard the other copy in this view and since its own start. Until
-        then it must not go on alone: the other copy may have gone on alone already, with writes that are missing here.
-        """
-        while True:
-            await self.sleep(self.options.heartbeat)
-            if self.has_partner() and self.suspicion.node is not None and self.suspicion.is_suspected():
-                self.go_alone()
-
-    def has_partner(self) -> bool:
-        """Return whether this node is one of two in the newest view."""
-        view = self.view
-        return view == self.newest_view and bool(view.backup) and self.node_id in (view.primary, view.backup)
 
     def go_alone(self) -> None:
         """Begin the next view without the other copy. This node leads it once it is on disk."""
@@ -399,6 +381,38 @@ class Server(Role["PrimaryBackupOptions"]):
         self.uncopied = {}
         self.last_sequence = 0
         self.save(entries)
+
+    # Only in mode "asynchronous".
+
+    async def replicate_periodically(self) -> None:
+        """Send the backup the writes that it has not confirmed."""
+        while True:
+            await self.sleep(self.options.lag)
+            view = self.view
+            if not self.is_leading or not view.backup:
+                continue
+            batch = {row: entry for row, entry in self.uncopied.items() if entry.sequence > self.copied_up_to}
+            self.uncopied = dict(batch)
+            if batch and await self.replicate(view, batch) and view == self.view:
+                self.copied_up_to = highest_sequence(batch)
+
+    # Only with an automatic switch.
+
+    async def watch_partner(self) -> None:
+        """Go on alone when the other copy is suspected. In a partition, this is wrong.
+
+        `suspicion.node` is None until this server has heard the other copy in this view and since its own start. Until
+        then it must not go on alone: the other copy may have gone on alone already, with writes that are missing here.
+        """
+        while True:
+            await self.sleep(self.options.heartbeat)
+            if self.has_partner() and self.suspicion.node is not None and self.suspicion.is_suspected():
+                self.go_alone()
+
+    def has_partner(self) -> bool:
+        """Return whether this node is one of two in the newest view."""
+        view = self.view
+        return view == self.newest_view and bool(view.backup) and self.node_id in (view.primary, view.backup)
 
 
 def highest_sequence(entries: Entries) -> int:
