@@ -67,7 +67,13 @@ MESSAGE_TRANSACTION = (
     Mutant(
         pattern="message-transaction",
         name="drops-dead-letters",
-        edits=(Edit("Broker.process_message", old="await self.park(gid, stored)", new="await self.forget(gid)"),),
+        edits=(
+            Edit(
+                "Broker.process_message",
+                old="await self.make_dead_letter(gid, stored)",
+                new="await self.mark_done(gid)",
+            ),
+        ),
         check="atomic-commit",
         schedule="message-transaction/poison",
     ),
@@ -93,7 +99,7 @@ MESSAGE_TRANSACTION = (
     Mutant(
         pattern="message-transaction",
         name="discards-after-a-check",
-        edits=(Edit("Broker.check", old="await self.send(producer, Check(gid=gid))", new="await self.forget(gid)"),),
+        edits=(Edit("Broker.check", old="await self.send(producer, Check(gid=gid))", new="await self.mark_done(gid)"),),
         check="atomic-commit",
         schedule="message-transaction/no-check",
     ),

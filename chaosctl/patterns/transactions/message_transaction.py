@@ -151,13 +151,6 @@ class Failure(NamedTuple):
     cause: str
 
 
-ROLLED_BACK_BEFORE = Failure("it was rolled back before", cause="")
-"""The failure to report if this attempt met no error, but the saved outcome is a rollback.
-
-The broker's check, or an earlier copy of the request, has then saved that rollback first.
-"""
-
-
 class ResourceManager(Role["MessageTransactionOptions"]):
     """Holds accounts, and produces and consumes messages about them.
 
@@ -172,6 +165,8 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         """Open the accounts at the first start."""
         self.holders = self.placement["resource-manager"]
         await accounts.open_accounts(self)
+
+    # The producer.
 
     async def on_transfer(self, transfer: Transfer) -> None:
         """Move money between two accounts. The node of the source produces."""
@@ -210,23 +205,24 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         meanwhile, or an earlier copy of the request may have committed. If all accounts are on this node, there are no
         payloads, and the broker takes no part.
         """
-        effects = accounts.group_by_holder(forward.legs, self.holders)
-        self.emit(Began(gid=forward.gid, participants=sorted(effects)))
-        payloads = [Payload(forward.gid, effects[consumer]) for consumer in effects if consumer != self.node_id]
+        legs_by_node = accounts.group_by_holder(forward.legs, self.holders)
+        self.emit(Began(gid=forward.gid, participants=sorted(legs_by_node)))
+        payloads = [Payload(forward.gid, legs) for node, legs in legs_by_node.items() if node != self.node_id]
 
-        failure = await self.try_to_commit(forward, effects, payloads) or ROLLED_BACK_BEFORE
+        failure = await self.try_to_commit(forward, legs_by_node, payloads)
+        cause = failure.cause if failure else ""
         try:
-            outcome = await self.settle_outcome(forward.gid, failure.cause)  # A check may have decided it meanwhile.
+            outcome = await self.outcome_or_rollback(forward.gid, cause)
         except LockTimeout as timeout:
             raise RpcError(ErrorCode.TIMEOUT, str(timeout)) from timeout  # The outcome is unknown.
 
         if payloads:
             await self.send(self.placement["broker"][0], End(gid=forward.gid, outcome=outcome))
         if outcome != LocalOutcome.COMMIT:
-            raise RpcError(error_code_of(failure.cause), failure.text)
+            raise RpcError(error_code_of(cause), failure.text if failure else "it was rolled back before")
 
     async def try_to_commit(
-        self, forward: Forward, effects: dict[str, Effects], payloads: list[Payload]
+        self, forward: Forward, legs_by_node: dict[str, Effects], payloads: list[Payload]
     ) -> Failure | None:
         """Steps 1 and 3: send the half message, then run the local transaction. Return the failure, if any."""
         broker = self.placement["broker"][0]
@@ -237,30 +233,32 @@ class ResourceManager(Role["MessageTransactionOptions"]):
             return Failure(refusal.text, Cause.BROKER_UNAVAILABLE)
 
         try:
-            await self.carry_out(forward, effects)
+            await self.commit_locally(forward, legs_by_node)
         except LockTimeout as timeout:
             return Failure(str(timeout), Cause.LOCK_TIMEOUT)
         except RpcError as refusal:
             return Failure(refusal.text, cause_of(refusal))
         return None
 
-    async def carry_out(self, forward: Forward, effects: dict[str, Effects]) -> None:
+    async def commit_locally(self, forward: Forward, legs_by_node: dict[str, Effects]) -> None:
         """Step 3, the local transaction: change the accounts and save the outcome, unless there is one."""
         async with self.database.transaction("local") as transaction:
             if await transaction.get(f"outcome/{forward.gid}", LocalOutcome) is not None:
                 return  # The request came twice, or a check came first.
-            await accounts.apply_effects(transaction, effects[self.node_id])
+            await accounts.apply_effects(transaction, legs_by_node[self.node_id])
             await transaction.put(f"outcome/{forward.gid}", LocalOutcome.COMMIT)
-            self.emit(Decided(gid=forward.gid, decision=Outcome.COMMIT, participants=sorted(effects)), durable=True)
+            self.emit(
+                Decided(gid=forward.gid, decision=Outcome.COMMIT, participants=sorted(legs_by_node)), durable=True
+            )
             self.emit(AcceptedTransfer(gid=forward.gid, legs=forward.legs), durable=True)
-            accounts.record_effects(self, forward.gid, effects[self.node_id])
+            accounts.record_effects(self, forward.gid, legs_by_node[self.node_id])
 
-    async def settle_outcome(self, gid: str, cause: str) -> LocalOutcome:
+    async def outcome_or_rollback(self, gid: str, cause: str) -> LocalOutcome:
         """Return the outcome of a local transaction. If there is none yet, roll it back for this cause.
 
-        This is the fence. Reading the row `outcome/` locks it, and `carry_out` reads the same row first. So either the
-        local transaction commits and this returns its outcome, or this saves a rollback and the local transaction does
-        nothing.
+        This is the fence. Reading the row `outcome/` locks it, and `commit_locally` reads the same row first. So either
+        the local transaction commits and this returns its outcome, or this saves a rollback and the local transaction
+        does nothing.
         """
         async with self.database.transaction("fence") as transaction:
             outcome: LocalOutcome | None = await transaction.get(f"outcome/{gid}", LocalOutcome)
@@ -280,7 +278,9 @@ class ResourceManager(Role["MessageTransactionOptions"]):
 
     async def answer_check(self, gid: str) -> LocalOutcome:
         """Return the outcome to tell the broker."""
-        return await self.settle_outcome(gid, Cause.CHECK_BACK)
+        return await self.outcome_or_rollback(gid, Cause.CHECK_BACK)
+
+    # The consumer.
 
     async def on_deliver_parcel(self, deliver: Deliver) -> None:
         """Consume a message, and confirm it when its effects are on disk."""
@@ -379,8 +379,34 @@ class Broker(Role["MessageTransactionOptions"]):
                 await self.deliver(stored)
                 await self.sleep(self.options.retry)
             else:
-                await self.park(gid, stored)
+                await self.make_dead_letter(gid, stored)
                 return  # An operator can start this again.
+
+    async def check(self, gid: str, producer: str) -> None:
+        """Step 5: ask the producer for the outcome, unless it is known by now."""
+        stored: StoredMessage | None = self.store.get(f"message/{gid}", StoredMessage)
+        if stored is not None and stored.is_half:
+            self.emit(Checked(gid=gid))
+            await self.send(producer, Check(gid=gid))
+
+    async def on_end(self, end: End) -> None:
+        """Commit a half message, or delete it. The first outcome counts."""
+        stored: StoredMessage | None = self.store.get(f"message/{end.gid}", StoredMessage)
+        if stored is None or not stored.is_half:
+            return
+        if end.outcome != LocalOutcome.COMMIT:
+            await self.mark_done(end.gid)
+            return
+        stored.is_half = False
+        self.store.put(f"message/{end.gid}", stored)
+        self.committing.add(end.gid)
+        await self.store.sync("commit")  # A consumer must not see a message that a crash turns back into a half.
+        self.committing.discard(end.gid)
+        # Read the message again, because it may be done by now. If the disk lost an earlier commit, the message was
+        # delivered before, and its consumer's confirmation may have arrived during the sync.
+        stored = self.store.get(f"message/{end.gid}", StoredMessage)
+        if stored is not None:
+            await self.deliver(stored)
 
     async def deliver(self, stored: StoredMessage) -> None:
         """Step 6: send each consumer its part. This needs no sync: a crash only causes more deliveries."""
@@ -397,8 +423,31 @@ class Broker(Role["MessageTransactionOptions"]):
         """Return the node that consumes this part."""
         return holder_of(next(iter(payload.effects)), self.placement["resource-manager"])
 
-    async def park(self, gid: str, stored: StoredMessage) -> None:
-        """Make a message a dead letter: it is kept, but no longer delivered."""
+    async def on_consumed(self, consumed: Consumed) -> None:
+        """Remove the part that a consumer has. When all are consumed, the message is done."""
+        # A confirmation may arrive after the message has become a dead letter.
+        for table in ("message", "dead"):
+            stored: StoredMessage | None = self.store.get(f"{table}/{consumed.gid}", StoredMessage)
+            if stored is None:
+                continue
+            stored.payloads = [payload for payload in stored.payloads if self.consumer_of(payload) != consumed.src]
+            if stored.payloads:
+                self.store.put(f"{table}/{consumed.gid}", stored)  # Needs no sync: a crash only repeats a delivery.
+            else:
+                await self.mark_done(consumed.gid)
+
+    async def mark_done(self, gid: str) -> None:
+        """Delete a message, and save that it is done."""
+        self.store.delete(f"message/{gid}")
+        self.store.delete(f"dead/{gid}")
+        self.store.put(f"over/{gid}", value=True)
+        self.emit(MessageDone(message=gid), durable=True)
+        await self.store.sync("over")
+
+    # Dead letters.
+
+    async def make_dead_letter(self, gid: str, stored: StoredMessage) -> None:
+        """Keep a message, but no longer deliver it."""
         self.store.delete(f"message/{gid}")
         self.store.put(f"dead/{gid}", stored)
         self.emit(DeadLettered(message=gid, gid=gid, tries=stored.tries), durable=True)
@@ -415,55 +464,6 @@ class Broker(Role["MessageTransactionOptions"]):
             self.emit(MessageStored(message=stored.gid), durable=True)
             self.spawn(self.process_message, stored.gid)
         await self.store.sync("redeliver")
-
-    async def check(self, gid: str, producer: str) -> None:
-        """Step 5: ask the producer for the outcome, unless it is known by now."""
-        stored: StoredMessage | None = self.store.get(f"message/{gid}", StoredMessage)
-        if stored is not None and stored.is_half:
-            self.emit(Checked(gid=gid))
-            await self.send(producer, Check(gid=gid))
-
-    async def on_end(self, end: End) -> None:
-        """Commit a half message, or delete it. The first outcome counts."""
-        stored: StoredMessage | None = self.store.get(f"message/{end.gid}", StoredMessage)
-        if stored is None or not stored.is_half:
-            return
-        if end.outcome != LocalOutcome.COMMIT:
-            await self.forget(end.gid)
-            return
-        stored.is_half = False
-        self.store.put(f"message/{end.gid}", stored)
-        self.committing.add(end.gid)
-        await self.store.sync("commit")  # A consumer must not see a message that a crash turns back into a half.
-        self.committing.discard(end.gid)
-        # Read the message again, because it may be done by now. If the disk lost an earlier commit, the message was
-        # delivered before, and its consumer's confirmation may have arrived during the sync.
-        stored = self.store.get(f"message/{end.gid}", StoredMessage)
-        if stored is not None:
-            await self.deliver(stored)
-
-    async def on_consumed(self, consumed: Consumed) -> None:
-        """Remove the part that a consumer has. When all are consumed, the message is done."""
-        # A confirmation may arrive after the message has become a dead letter.
-        for table in ("message", "dead"):
-            stored: StoredMessage | None = self.store.get(f"{table}/{consumed.gid}", StoredMessage)
-            if stored is None:
-                continue
-            stored.payloads = [payload for payload in stored.payloads if self.consumer_of(payload) != consumed.src]
-            if stored.payloads:
-                self.store.put(f"{table}/{consumed.gid}", stored)  # Needs no sync: a crash only repeats a delivery.
-            else:
-                await self.forget(consumed.gid)
-
-    async def forget(self, gid: str) -> None:
-        """Delete a message, and save that it is done."""
-        if all(self.store.get(f"{table}/{gid}", StoredMessage) is None for table in ("message", "dead")):
-            return
-        self.store.delete(f"message/{gid}")
-        self.store.delete(f"dead/{gid}")
-        self.store.put(f"over/{gid}", value=True)
-        self.emit(MessageDone(message=gid), durable=True)
-        await self.store.sync("over")
 
 
 # The pattern: options, checks, and what else a run needs to know.
