@@ -9,6 +9,7 @@ looks for such losses periodically:
 
 Both tables gain a row with each message. So the sender keeps a copy of each in memory, and compares only the rows that
 the databases report as changed or deleted. After a restart, which may have lost rows, a database reports all rows.
+`Ledger` holds these copies, and `Reconciler.compare` is one round of comparing and repairing.
 
 A *receipt* is the row that a receiver puts into its inbox for a message, and a *gid* is the ID that both share. A
 *parked* message is one that the relay gave up after too many attempts. Reconciliation also sends those again, unless
@@ -64,7 +65,11 @@ class TableCopy(Generic[Row]):
 
 
 class Ledger:
-    """The messages sent to one peer, and its receipts. `unmatched`: the gids for which the two may differ."""
+    """The messages sent to one peer, and its receipts.
+
+    A comparison looks only at the gids in `unmatched`. A gid enters when its row changes in either table, and leaves
+    after a comparison in which both sides agree. So a difference is looked at again until it is repaired.
+    """
 
     def __init__(self, peer: str) -> None:
         self.peer = peer
@@ -75,6 +80,10 @@ class Ledger:
     def unmatched_messages(self) -> list[OutboxMessage]:
         """Return the sent messages that must be compared with their receipts."""
         return [self.sent.rows[gid] for gid in sorted(self.unmatched) if gid in self.sent.rows]
+
+    def forget_matched(self) -> None:
+        """Keep in `unmatched` only the gids for which the two sides still differ."""
+        self.unmatched = {gid for gid in self.unmatched if not self.is_matched(gid)}
 
     def is_matched(self, gid: str) -> bool:
         """Return whether both nodes have the same record of a message, or neither has one."""
@@ -138,7 +147,7 @@ class Reconciler:
             await self.check_receipt(ledger, message)
         for gid in await self.receipts_without_message(ledger):
             await self.restore_lost_message(gid, ledger.receipts.rows[gid])
-        ledger.unmatched = {gid for gid in ledger.unmatched if not ledger.is_matched(gid)}
+        ledger.forget_matched()
 
     # Reading both sides.
 
@@ -189,9 +198,26 @@ class Reconciler:
             return
         self.missing_since.pop(message.gid, None)
         if receipt.contradicts(message):
-            self.report_discrepancy(message.gid, classify_wrong_effects(receipt.effects, message.steps[0]))
-            correct = Correct(gid=message.gid, effects=message.steps[0])
-            await self.role.rpc(ledger.peer, correct, self.options.forward_timeout, Delivered)
+            kind = classify_wrong_effects(receipt.effects, message.steps[0])
+            self.role.emit(Discrepancy(gid=message.gid, kind=kind))
+            request = Correct(gid=message.gid, effects=message.steps[0])  # The peer runs `apply_correction`.
+            await self.role.rpc(ledger.peer, request, self.options.forward_timeout, Delivered)
+
+    async def apply_correction(self, request: Correct) -> None:
+        """As the receiver, change the balances by the difference between the recorded and the right effects."""
+        async with self.database.transaction("correct") as transaction:
+            receipt: Receipt | None = await transaction.get(f"inbox/{request.gid}", Receipt)
+            if receipt is None or receipt.effects == request.effects:
+                return
+            kind = classify_wrong_effects(receipt.effects, request.effects)
+            change = {
+                account: request.effects.get(account, 0) - receipt.effects.get(account, 0)
+                for account in request.effects | receipt.effects
+            }
+            await accounts.apply_effects(transaction, change)
+            receipt.effects = request.effects
+            await transaction.put(f"inbox/{request.gid}", receipt)
+            self.record_repair(request.gid, kind, change)
 
     def is_in_transit(self, gid: str) -> bool:
         """Return whether a message that the receiver lacks may still be in a broker.
@@ -207,7 +233,7 @@ class Reconciler:
 
     async def send_again(self, message: OutboxMessage) -> None:
         """Send a message again that the receiver has lost."""
-        self.report_discrepancy(message.gid, DiscrepancyKind.MISSING)
+        self.role.emit(Discrepancy(gid=message.gid, kind=DiscrepancyKind.MISSING))
         async with self.database.transaction("repair") as transaction:
             if await transaction.get(f"sent/{message.gid}", OutboxMessage) is None:
                 return
@@ -248,35 +274,13 @@ class Reconciler:
             for table in MESSAGE_TABLES:
                 if await transaction.get(f"{table}/{gid}", OutboxMessage) is not None:
                     return
-            self.report_discrepancy(gid, DiscrepancyKind.MISSING_SOURCE)
+            self.role.emit(Discrepancy(gid=gid, kind=DiscrepancyKind.MISSING_SOURCE))
             undo = receipt.message.undo
             effects = negate(undo[0]) if undo else {}
             await accounts.apply_effects(transaction, effects)  # With too little money, a later run tries again.
             await transaction.put(f"sent/{gid}", receipt.message)
             await transaction.put(f"done/{gid}", Answer())
             self.record_repair(gid, DiscrepancyKind.MISSING_SOURCE, effects)
-
-    # The receiver's repair, and the events of all repairs.
-
-    async def correct(self, correct: Correct) -> None:
-        """Change the balances by the difference between the recorded and the right effects."""
-        async with self.database.transaction("correct") as transaction:
-            receipt: Receipt | None = await transaction.get(f"inbox/{correct.gid}", Receipt)
-            if receipt is None or receipt.effects == correct.effects:
-                return
-            kind = classify_wrong_effects(receipt.effects, correct.effects)
-            change = {
-                account: correct.effects.get(account, 0) - receipt.effects.get(account, 0)
-                for account in correct.effects | receipt.effects
-            }
-            await accounts.apply_effects(transaction, change)
-            receipt.effects = correct.effects
-            await transaction.put(f"inbox/{correct.gid}", receipt)
-            self.record_repair(correct.gid, kind, change)
-
-    def report_discrepancy(self, gid: str, kind: DiscrepancyKind) -> None:
-        """Record a difference, each time that it is found."""
-        self.role.emit(Discrepancy(gid=gid, kind=kind))
 
     def record_repair(self, gid: str, kind: DiscrepancyKind, effects: Effects) -> None:
         """Record the repair that this transaction makes, and its changes."""

@@ -295,7 +295,7 @@ class ResourceManager(Role[OutboxOptions]):
 
     async def on_correct(self, correct: Correct) -> None:
         """Correct the effects of another node's message."""
-        await self.reconciler.correct(correct)
+        await self.reconciler.apply_correction(correct)
         await self.reply(correct, Delivered(gid=correct.gid))
 
     async def on_audit(self, audit: Audit) -> None:
