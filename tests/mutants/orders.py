@@ -69,7 +69,7 @@ ORDERS = (
             Edit(
                 "Storefront.ask_levels",
                 old="self.levels[stock] = CachedLevels(asked_at, answer.left)",
-                new="self.levels[stock] = CachedLevels(Timestamp(self.now(), self.round), answer.left)",
+                new="self.levels[stock] = CachedLevels(Timestamp(self.now(), self.refresh_count), answer.left)",
             ),
         ),
         check="soft-state-bounded",
@@ -82,8 +82,8 @@ ORDERS = (
         edits=(
             Edit(
                 "Storefront.on_share",
-                old="if number not in self.orders or order.step > self.orders[number].step:",
-                new="if number not in self.orders or order.step != self.orders[number].step:",
+                old="if number not in self.orders or order.version > self.orders[number].version:",
+                new="if number not in self.orders or order.version != self.orders[number].version:",
             ),
         ),
         check="orders-settled",

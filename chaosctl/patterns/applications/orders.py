@@ -46,8 +46,8 @@ class Order(msgspec.Struct):
     item: int
     owner: str
     """The storefront that accepted it. Only this one changes it."""
-    step: int = 0
-    """The version, which grows with every change."""
+    version: int = msgspec.field(name="step", default=0)
+    """Grows with every change."""
     status: Status = "pending"
     sold: bool = False
     """A stock has sold a unit for it. Only the charge is left to do."""
@@ -327,15 +327,11 @@ class Till(Role["OrdersOptions"]):
     async def on_charge(self, charge: Charge) -> None:
         """Charge the order, unless this was done before. It is on disk before the answer."""
         if charge.number not in self.charged:
-            self.record_charge(charge.number)
+            self.charged[charge.number] += 1
+            self.store.put(f"charge/{charge.number}", value=True)
+            self.emit(Charged(order=charge.number), durable=True)
         await self.store.sync("charge")
         await self.reply(charge, ChargeOk())
-
-    def record_charge(self, number: int) -> None:
-        """Charge the order. This is on disk with the next sync."""
-        self.charged[number] += 1
-        self.store.put(f"charge/{number}", value=True)
-        self.emit(Charged(order=number), durable=True)
 
     async def on_charges(self, charges: Charges) -> None:
         """Return all charges."""
@@ -350,10 +346,10 @@ MAX_SHARED_ORDERS = 500
 
 
 class Timestamp(NamedTuple):
-    """A moment at a storefront: its clock in seconds, which may be set back, and its refresh round, which may not."""
+    """A moment at a storefront: its clock in seconds, which may be set back, and a count, which only grows."""
 
     time: float
-    round: int
+    refresh_count: int
 
 
 class CachedLevels(NamedTuple):
@@ -379,7 +375,7 @@ class Storefront(Role["OrdersOptions"]):
         saved = self.store.scan("order/", Order)
         self.orders: dict[int, Order] = {int(key.removeprefix("order/")): order for key, order in saved.items()}
         self.levels: dict[str, CachedLevels] = {}  # By stock.
-        self.round = 0  # How often the stocks were asked for their levels.
+        self.refresh_count = 0  # How often the stocks were asked for their levels.
         # The orders that each other storefront has not confirmed yet, by number.
         self.unshared: defaultdict[str, dict[int, Order]] = defaultdict(dict)
 
@@ -429,23 +425,29 @@ class Storefront(Role["OrdersOptions"]):
         """
         order = self.orders[number]
         assert order.owner == self.node_id, "one storefront leads an order: the one that accepted it"
-        while not order.sold:
-            if not order.asked:
-                stock = self.choose_stock(order)
-                if stock is None:
-                    await self.settle(number, "refused")
-                    return
-                order = await self.advance(number, replace(order, asked=stock))
-            if await self.reserve(number, order):
-                order = await self.advance(number, replace(order, asked="", sold=True))
-            else:
-                order = await self.advance(number, replace(order, asked="", tried=[*order.tried, order.asked]))
-
+        order = await self.find_unit(number, order)
+        if not order.sold:
+            await self.settle(number, "refused")
+            return
         if not order.asked:
             till = self.random.choice(self.placement["till"])
             order = await self.advance(number, replace(order, asked=till))
         await self.charge(number, order)
         await self.settle(number, "filled")
+
+    async def find_unit(self, number: int, order: Order) -> Order:
+        """Ask one stock after the other, until the order is `sold` or no stock is left. Return the changed order."""
+        while not order.sold:
+            if not order.asked:
+                stock = self.choose_stock(order)
+                if stock is None:
+                    break
+                order = await self.advance(number, replace(order, asked=stock))
+            if await self.reserve(number, order):
+                order = await self.advance(number, replace(order, asked="", sold=True))
+            else:
+                order = await self.advance(number, replace(order, asked="", tried=[*order.tried, order.asked]))
+        return order
 
     def choose_stock(self, order: Order) -> str | None:
         """Return a stock that may have a unit, if there is one. Prefer stocks that have reported a unit lately.
@@ -484,7 +486,7 @@ class Storefront(Role["OrdersOptions"]):
 
     async def advance(self, number: int, changed: Order) -> Order:
         """Save a changed order as its next version, and return that. It is on disk before the next part is asked."""
-        order = replace(changed, step=changed.step + 1)
+        order = replace(changed, version=changed.version + 1)
         self.save(number, order)
         await self.store.sync("note")
         return order
@@ -492,7 +494,7 @@ class Storefront(Role["OrdersOptions"]):
     async def settle(self, number: int, status: Status) -> None:
         """End the order as filled or refused."""
         order = self.orders[number]
-        self.save(number, replace(order, step=order.step + 1, status=status, asked=""))
+        self.save(number, replace(order, version=order.version + 1, status=status, asked=""))
         self.emit(Settled(order=number, status=status), durable=True)
         await self.store.sync("settle")
 
@@ -506,21 +508,21 @@ class Storefront(Role["OrdersOptions"]):
 
     def record_version(self, number: int) -> None:
         """Report the version here, so that chaosctl can tell when all copies are equal."""
-        self.emit(Stored(key=number, version=self.orders[number].step))
+        self.emit(Stored(key=number, version=self.orders[number].version))
 
     # Soft state.
 
     async def poll_levels(self) -> None:
         """Ask all stocks again and again what they have left."""
         while True:
-            self.round += 1
+            self.refresh_count += 1
             for stock in self.placement["stock"]:
                 self.spawn(self.ask_levels, stock)
             await self.sleep(self.options.refresh)
 
     async def ask_levels(self, stock: str) -> None:
         """Remember what a stock has left, with the time of the question. A late answer may be that old."""
-        asked_at = Timestamp(self.now(), self.round)
+        asked_at = Timestamp(self.now(), self.refresh_count)
         try:
             answer = await self.rpc(stock, Levels(), self.options.expiry, LevelsOk)
         except RpcError:
@@ -533,15 +535,15 @@ class Storefront(Role["OrdersOptions"]):
         return {stock: cached.left for stock, cached in self.levels.items() if self.is_fresh(cached.asked_at)}
 
     def is_fresh(self, asked_at: Timestamp) -> bool:
-        """Return whether an answer is younger than `expiry`, both by the clock and by the rounds since.
+        """Return whether an answer is younger than `expiry`, both by the clock and by the refreshes since.
 
-        The clock alone is not enough: if it is set back, an old answer looks young again. The count of refresh rounds
-        never goes back. With `expiry = 0.3` and `refresh = 0.05`, an answer expires after about six rounds, whatever
-        the clock says.
+        The clock alone is not enough: if it is set back, an old answer looks young again. The count of refreshes never
+        goes back. With `expiry = 0.3` and `refresh = 0.05`, an answer expires after about six refreshes, whatever the
+        clock says.
         """
         age = self.now() - asked_at.time
-        max_rounds = self.options.expiry / self.options.refresh
-        return 0 <= age <= self.options.expiry and self.round - asked_at.round <= max_rounds
+        refreshes_since = self.refresh_count - asked_at.refresh_count
+        return 0 <= age <= self.options.expiry and refreshes_since <= self.options.expiry / self.options.refresh
 
     # Copies at the other storefronts.
 
@@ -570,13 +572,13 @@ class Storefront(Role["OrdersOptions"]):
         except RpcError:
             return
         for number, order in changed:
-            if self.orders[number].step == order.step:  # Else it has changed again meanwhile.
+            if self.orders[number].version == order.version:  # Else it has changed again meanwhile.
                 unshared.pop(number, None)
 
     async def on_share(self, share: Share) -> None:
         """Save orders that are newer than the copies here."""
         for number, order in share.orders:
-            if number not in self.orders or order.step > self.orders[number].step:
+            if number not in self.orders or order.version > self.orders[number].version:
                 self.save(number, order)
         await self.store.sync("share")
         await self.reply(share, ShareOk())
