@@ -141,12 +141,12 @@ async def test_failed_takeover_does_not_cancel_a_newer_one():
     role, calls = await start_account()
 
     async def start_newer_takeover(_seconds: float) -> None:
-        role.taking_over = 14  # Still running when the takeover of term 9 fails.
+        role.takeover_term = 14  # Still running when the takeover of term 9 fails.
 
     calls.sleep = start_newer_takeover
     with pytest.raises(RpcError):
         await role.take_over(9)
-    assert role.taking_over == 14
+    assert role.takeover_term == 14
 
 
 @pytest.mark.trio
@@ -164,7 +164,7 @@ async def test_term_is_taken_over_once():
 @pytest.mark.trio
 async def test_waiting_clients_do_not_carry_over_to_the_next_term():
     role, calls = await start_account()
-    role.promised = role.term = 9
+    role.promised = role.led_term = 9
     first, second = Balance(src="c1", msg_id=1), Balance(src="c2", msg_id=2)
     role.pending_replies = [
         PendingReply(1, first, BalanceOk(place=1, balance=5)),
@@ -183,7 +183,7 @@ async def test_waiting_clients_do_not_carry_over_to_the_next_term():
 @pytest.mark.trio
 async def test_long_backlog_is_sent_again_only_after_an_answer():
     role, _ = await start_account()
-    role.promised = role.term = 9
+    role.promised = role.led_term = 9
     role.ledger.append([Entry(number, 1) for number in range(1000)])
     await role.send_entries()
     assert role.append_for("n1") == Append(term=9, after=1000, entries=[])

@@ -11,7 +11,7 @@ continues with the newest ones. From then on, the copies accept nothing from old
 
 A *term* is the number of one leadership, and a newer leader has a higher one. A leader *takes over* when the first
 client's request of its term arrives: it sends `Ask`, collects each copy's `Have`, and keeps the newest entries. It then
-sends entries in `Append`, and counts each `Appended`.
+sends entries in `Append`, and counts each `Appended`. To *book* is to add an entry, and its *place* is its position.
 
 S. Davidson, H. Garcia-Molina, D. Skeen, "Consistency in Partitioned Networks" (1985), sections 2 and 4, for the choice;
 B. Oki, B. Liskov, "Viewstamped Replication" (1988), for the change of leaders. Messages may be lost, late, doubled or
@@ -232,15 +232,16 @@ class PendingReply(NamedTuple):
 class Account(Role["SplitBrainOptions"]):
     """Keeps a copy of the account, and may lead. On disk: its `ledger`, and the highest term that it has promised.
 
-    Terms begin at 1.
+    Terms begin at 1. At a node that becomes leader of term 7, these become 7 in turn: `takeover_term` when it asks the
+    copies, `promised` when its own copy answers, and `ledger.term` and `led_term` when it has the newest entries.
     """
 
     async def start(self) -> None:
         """Restart with what was synced, and without leading."""
         self.promised: int = self.store.get("promised", int, 0)
         self.ledger = Ledger(self)
-        self.term = 0  # The term that this node leads, or 0.
-        self.taking_over = 0  # The term that this node is about to lead, or 0.
+        self.led_term = 0  # The term that this node leads, or 0.
+        self.takeover_term = 0  # The term that this node is about to lead, or 0.
         self.silent_nodes: set[str] = set()  # Nodes that have not answered since the last `Append` to them.
         self.reports: dict[str, Have] = {}  # During a takeover, by node.
         self.copied_up_to: dict[str, int] = {}  # How many of this leader's entries each node has on disk.
@@ -251,7 +252,7 @@ class Account(Role["SplitBrainOptions"]):
 
     async def on_book(self, book: Book) -> None:
         """Add the entry at the end, once. The answer waits until enough copies have it."""
-        leader = await self.find_leader(forwarded=book.forwarded)
+        leader = await self.find_leader_or_take_over(forwarded=book.forwarded)
         if leader != self.node_id:
             forwarded = on_behalf_of(Book(number=book.number, amount=book.amount, forwarded=True), book)
             await self.reply(book, await self.forward(leader, forwarded, BookOk))
@@ -265,7 +266,7 @@ class Account(Role["SplitBrainOptions"]):
 
     async def on_balance(self, balance: Balance) -> None:
         """Return the balance once enough copies have all entries that it includes."""
-        leader = await self.find_leader(forwarded=balance.forwarded)
+        leader = await self.find_leader_or_take_over(forwarded=balance.forwarded)
         if leader != self.node_id:
             await self.reply(balance, await self.forward(leader, Balance(forwarded=True), BalanceOk))
             return
@@ -274,15 +275,14 @@ class Account(Role["SplitBrainOptions"]):
 
     async def on_statement(self, statement: Statement) -> None:
         """Return all entries once enough copies have them."""
-        leader = await self.find_leader(forwarded=statement.forwarded)
+        leader = await self.find_leader_or_take_over(forwarded=statement.forwarded)
         if leader != self.node_id:
             await self.reply(statement, await self.forward(leader, Statement(forwarded=True), StatementOk))
             return
-        await self.answer_when_copied(
-            statement, len(self.ledger.entries), StatementOk(entries=list(self.ledger.entries))
-        )
+        entries = list(self.ledger.entries)
+        await self.answer_when_copied(statement, len(entries), StatementOk(entries=entries))
 
-    async def find_leader(self, *, forwarded: bool) -> str:
+    async def find_leader_or_take_over(self, *, forwarded: bool) -> str:
         """Ask the member on this node who leads. If it is this node, take over the account first.
 
         Raises RpcError if no node may work, or if a request that was `forwarded` has reached the wrong node.
@@ -318,26 +318,26 @@ class Account(Role["SplitBrainOptions"]):
 
         Raises RpcError if another request is taking over, a newer term has begun, or too few copies answer.
         """
-        if self.term == term:
+        if self.led_term == term:
             return
-        if self.taking_over == term or term < self.promised:
+        if self.takeover_term == term or term < self.promised:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "somebody takes over")
 
-        self.taking_over = term
+        self.takeover_term = term
         self.reports = {}
         for node in self.nodes:
             await self.send(node, Ask(term=term))
         await self.sleep(self.options.gather)
 
-        is_superseded = self.taking_over != term  # A newer term began meanwhile, and `reports` belongs to that one.
+        is_superseded = self.takeover_term != term  # A newer term began meanwhile, and `reports` belongs to that one.
         if not is_superseded:
-            self.taking_over = 0
+            self.takeover_term = 0
         if is_superseded or self.promised != term or not self.is_quorum(set(self.reports)):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "too few answer")
 
         newest = max(self.reports.values(), key=self.recency)
         self.ledger.replace(term, newest.entries)
-        self.term = term
+        self.led_term = term
         self.copied_up_to = {}
         self.emit(TookOver(term=term, entries=len(self.ledger.entries)))
 
@@ -349,46 +349,18 @@ class Account(Role["SplitBrainOptions"]):
         """
         return report.entries_term, len(report.entries)
 
-    async def on_ask(self, ask: Ask) -> None:
-        """Promise to accept nothing from older leaders. This is on disk before the new leader counts on it."""
-        if ask.term < self.promised:
-            return
-        self.promise(ask.term)
-        report = Have(term=ask.term, entries_term=self.ledger.term, entries=list(self.ledger.entries))
-        await self.store.sync("promise")
-        await self.reply(ask, report)
-
     async def on_have(self, report: Have) -> None:
         """Remember what a copy reports."""
-        if report.term == self.taking_over:
+        if report.term == self.takeover_term:
             self.reports[report.src] = report
 
-    def promise(self, term: int) -> None:
-        """Enter a newer term, and stop leading.
-
-        Clients that wait here are told that the outcome is unknown. Their entries may be on other copies already, and a
-        later leader may keep them or drop them.
-        """
-        if term > self.promised:
-            self.promised = term
-            self.term = 0
-            self.store.put("promised", term)
-            self.emit(Promised(ballot=term), durable=True)
-            self.spawn(self.reply_unknown_outcome, [pending.request for pending in self.pending_replies])
-            self.pending_replies = []
-
-    async def reply_unknown_outcome(self, requests: Sequence[Message]) -> None:
-        """Tell clients that the outcome of their requests is unknown."""
-        for request in requests:
-            await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="deposed before enough copies had it"))
-
-    # Copies.
+    # The leader sends its entries, and counts the copies.
 
     async def send_missing(self) -> None:
         """As the leader, repeat the entries that a copy has not confirmed."""
         while True:
             await self.sleep(self.options.heartbeat)
-            if self.term:
+            if self.led_term:
                 await self.send_entries()
 
     async def send_entries(self) -> None:
@@ -401,9 +373,8 @@ class Account(Role["SplitBrainOptions"]):
 
     def is_behind(self, node: str) -> bool:
         """Return whether this is another node that has not confirmed all entries in this term."""
-        return node != self.node_id and (
-            node not in self.copied_up_to or self.copied_up_to[node] < len(self.ledger.entries)
-        )
+        has_all = node in self.copied_up_to and self.copied_up_to[node] >= len(self.ledger.entries)
+        return node != self.node_id and not has_all
 
     def append_for(self, node: str) -> Append:
         """Return the message with the entries that a copy lacks.
@@ -415,7 +386,49 @@ class Account(Role["SplitBrainOptions"]):
         after = self.copied_up_to.get(node, 0)
         if node in self.silent_nodes and len(self.ledger.entries) - after > MAX_REPEATED_ENTRIES:
             after = len(self.ledger.entries)
-        return Append(term=self.term, after=after, entries=self.ledger.entries[after:])
+        return Append(term=self.led_term, after=after, entries=self.ledger.entries[after:])
+
+    async def on_appended(self, appended: Appended) -> None:
+        """Count a copy, and answer clients whose entries enough copies have."""
+        assert self.led_term in (0, self.promised), "a node leads only the newest term that it has promised"
+        self.silent_nodes.discard(appended.src)
+        if appended.term > self.promised:
+            self.promise(appended.term)
+        elif appended.term == self.led_term:
+            self.copied_up_to[appended.src] = max(appended.have, self.copied_up_to.get(appended.src, 0))
+            await self.send_ready_replies()
+
+    async def sync_own_copy(self) -> None:
+        """Count the leader's own copy once it is on disk."""
+        term = self.led_term
+        count = len(self.ledger.entries)  # Read before the sync: later entries may not be part of it.
+        await self.store.sync("book")
+        if term == self.led_term:
+            self.copied_up_to[self.node_id] = max(count, self.copied_up_to.get(self.node_id, 0))
+            await self.send_ready_replies()
+
+    async def send_ready_replies(self) -> None:
+        """Answer all clients whose entries enough copies have."""
+        ready = [pending for pending in self.pending_replies if self.is_copied(pending.place)]
+        self.pending_replies = [pending for pending in self.pending_replies if not self.is_copied(pending.place)]
+        for pending in ready:  # Removed before the first reply: the term may end while that waits.
+            await self.reply(pending.request, pending.answer)
+
+    def is_copied(self, place: int) -> bool:
+        """Return whether enough nodes, with this one, have the entries up to this place on disk."""
+        members = {node for node, count in self.copied_up_to.items() if count >= place}
+        return self.node_id in members and self.is_quorum(members)
+
+    # What every copy does for a leader.
+
+    async def on_ask(self, ask: Ask) -> None:
+        """Promise to accept nothing from older leaders. This is on disk before the new leader counts on it."""
+        if ask.term < self.promised:
+            return
+        self.promise(ask.term)
+        report = Have(term=ask.term, entries_term=self.ledger.term, entries=list(self.ledger.entries))
+        await self.store.sync("promise")
+        await self.reply(ask, report)
 
     async def on_append(self, append: Append) -> None:
         """Save the leader's entries before the answer. An old leader learns the newer term from the answer.
@@ -442,36 +455,24 @@ class Account(Role["SplitBrainOptions"]):
         """Return whether no newer term is promised."""
         return append.term >= self.promised
 
-    async def on_appended(self, appended: Appended) -> None:
-        """Count a copy, and answer clients whose entries enough copies have."""
-        assert self.term in (0, self.promised), "a node leads only the newest term that it has promised"
-        self.silent_nodes.discard(appended.src)
-        if appended.term > self.promised:
-            self.promise(appended.term)
-        elif appended.term == self.term:
-            self.copied_up_to[appended.src] = max(appended.have, self.copied_up_to.get(appended.src, 0))
-            await self.send_ready_replies()
+    def promise(self, term: int) -> None:
+        """Enter a newer term, and stop leading.
 
-    async def sync_own_copy(self) -> None:
-        """Count the leader's own copy once it is on disk."""
-        term = self.term
-        count = len(self.ledger.entries)  # Read before the sync: later entries may not be part of it.
-        await self.store.sync("book")
-        if term == self.term:
-            self.copied_up_to[self.node_id] = max(count, self.copied_up_to.get(self.node_id, 0))
-            await self.send_ready_replies()
+        Clients that wait here are told that the outcome is unknown. Their entries may be on other copies already, and a
+        later leader may keep them or drop them.
+        """
+        if term > self.promised:
+            self.promised = term
+            self.led_term = 0
+            self.store.put("promised", term)
+            self.emit(Promised(ballot=term), durable=True)
+            self.spawn(self.reply_unknown_outcome, [pending.request for pending in self.pending_replies])
+            self.pending_replies = []
 
-    async def send_ready_replies(self) -> None:
-        """Answer all clients whose entries enough copies have."""
-        ready = [pending for pending in self.pending_replies if self.is_copied(pending.place)]
-        self.pending_replies = [pending for pending in self.pending_replies if not self.is_copied(pending.place)]
-        for pending in ready:  # Removed before the first reply: the term may end while that waits.
-            await self.reply(pending.request, pending.answer)
-
-    def is_copied(self, place: int) -> bool:
-        """Return whether enough nodes, with this one, have the entries up to this place on disk."""
-        members = {node for node, count in self.copied_up_to.items() if count >= place}
-        return self.node_id in members and self.is_quorum(members)
+    async def reply_unknown_outcome(self, requests: Sequence[Message]) -> None:
+        """Tell clients that the outcome of their requests is unknown."""
+        for request in requests:
+            await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="deposed before enough copies had it"))
 
 
 # The pattern: options, checks, and what else a run needs to know.
