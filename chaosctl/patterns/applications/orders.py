@@ -365,9 +365,6 @@ class Storefront(Role["OrdersOptions"]):
     It accepts an order in a local transaction, and sends messages to the other parts until they answer. Each part does
     its work once (Pritchett). What the stocks have left is soft state: it is not on disk, and is asked for again and
     again (A. Fox and others, "Cluster-Based Scalable Network Services", 1997, section 2.2).
-
-    An order that a stock may have sold is never given to another stock. So if that stock is down, the order waits for
-    it.
     """
 
     async def start(self) -> None:
@@ -420,8 +417,7 @@ class Storefront(Role["OrdersOptions"]):
     async def fulfil(self, number: int) -> None:
         """Have one stock sell a unit, then one till charge the order. Refuse it if no stock has a unit left.
 
-        After a crash, this runs again from the top. The saved fields `asked` and `sold` make it skip the steps that are
-        done.
+        After a crash, this runs again from the top, and the saved fields `asked` and `sold` skip what is done.
         """
         order = self.orders[number]
         assert order.owner == self.node_id, "one storefront leads an order: the one that accepted it"
@@ -611,7 +607,6 @@ class AcknowledgesFirst(Storefront):
     violates = "orders-kept"
 
     async def on_place(self, place: Place) -> None:
-        """Answer before the order is saved."""
         await self.reply(place, PlaceOk(status="pending"))
         await super().on_place(place)
 
@@ -631,7 +626,6 @@ class SellsAgain(Stock):
     violates = "sold-once"
 
     async def on_reserve(self, reserve: Reserve) -> None:
-        """Sell without looking for an earlier answer."""
         self.sell(reserve.number, reserve.item)
         await self.store.sync("reserve")
         await self.reply(reserve, self.answers[reserve.number])
@@ -643,7 +637,6 @@ class WholeStock(Stock):
     violates = "never-oversold"
 
     def quota(self) -> int:
-        """Return all units."""
         return self.options.units
 
 

@@ -5,16 +5,14 @@ lack it: any two majorities share a voter, and nobody votes for a candidate whos
 
 The election is the `Voter` of elections/raft_election.py, which has the terms and states, and numbers the leader's
 *rounds* of heartbeats. `Replica` extends it with the log. Clients talk to a second role, the key-value *store* of
-state_machine.py, which calls an index a *slot*. (`self.store` is something else: the disk of a role.)
+state_machine.py, which has lastApplied and calls an index a *slot*. (`self.store` is something else: the role's disk.)
 
     store --Submit--> leader --AppendEntries--> followers --Appended--> leader commits --Chosen--> store
 
 A read adds no entry. The store sends `AskSlot`, and the leader names the index that the read must wait for.
 
-Diego Ongaro, John Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), sections 5.3 and 5.4, called
-"the paper" here; the names are those of its figure 2. Diego Ongaro, "Consensus: Bridging Theory and Practice" (2014),
-called "the thesis", for reads. Messages may be lost, late, doubled or out of order, and a node comes back from a crash
-with what it synced. Membership is fixed, and the log is never cut.
+raft_election.py cites "the paper" (here sections 5.3 and 5.4) and "the thesis", and says which faults Raft survives.
+The names are those of the paper's figure 2. The log is never cut.
 """
 
 from typing import Annotated
@@ -105,7 +103,7 @@ class Committed(Event):
     by: int
 
 
-# Log replication (paper, 5.3 and 5.4).
+# The replica.
 
 
 MAX_CHOSEN_COMMANDS = 1_000
@@ -113,10 +111,7 @@ MAX_CHOSEN_COMMANDS = 1_000
 
 
 class Replica(Voter):
-    """A server with a log. On disk: the log, besides the term and the vote. Indexes begin at 1.
-
-    The paper's lastApplied is the slot of the store (state_machine.py).
-    """
+    """A server with a log. On disk: the log, besides the term and the vote. Indexes begin at 1."""
 
     options: "RaftLogOptions"
 
@@ -146,13 +141,8 @@ class Replica(Voter):
 
     def term_starts(self) -> list[tuple[int, int]]:
         """Return the index and the term of the first entry of each term in the log."""
-        starts = []
-        previous_term = 0
-        for index, entry in enumerate(self.log, 1):
-            if entry.term != previous_term:
-                starts.append((index, entry.term))
-            previous_term = entry.term
-        return starts
+        entries = enumerate(self.log, 1)
+        return [(index, entry.term) for index, entry in entries if entry.term != self.term_at(index - 1)]
 
     # The leader (figure 2, "Rules for Servers").
 

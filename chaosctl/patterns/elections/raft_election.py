@@ -80,10 +80,7 @@ class Vote(Message):
 
 
 class Heartbeat(Message):
-    """I lead this term. `round` numbers the leader's rounds of heartbeats.
-
-    Only `raft-election` needs this message. In `raft`, AppendEntries is the heartbeat.
-    """
+    """I lead this term. `round` numbers the leader's rounds. In `raft`, AppendEntries takes its place."""
 
     term: int
     round: int
@@ -100,7 +97,7 @@ class HeartbeatAck(Message):
     is_periodic = True
 
 
-# Events.
+# Events: what the checks compare with the paper's guarantees (figure 3).
 
 
 class BecameCandidate(Event):
@@ -417,7 +414,7 @@ class Leadership:
     answered a round of heartbeats that began after the question.
     """
 
-    def __init__(self, voter: "Voter") -> None:
+    def __init__(self, voter: Voter) -> None:
         self.voter = voter
         self.term = voter.current_term
         self.rounds = HeartbeatRounds(voter.node_id)

@@ -227,9 +227,6 @@ class Replica(Role["EventualOptions"]):
 
     Clients send no versions. So a write replaces what its coordinator knew: its own copy, and what it has read or
     written for clients before.
-
-    The methods come in four parts, in the order in which a write passes them: a client's request becomes a new state,
-    the coordinator sends it out in a `Round`, each replica merges it, and gossip spreads it to those that missed it.
     """
 
     async def start(self) -> None:

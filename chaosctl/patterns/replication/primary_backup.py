@@ -131,9 +131,6 @@ class Discarded(Event):
 class Server(Role["PrimaryBackupOptions"]):
     """One of the two copies, on the first two nodes. The others only forward requests to the primary.
 
-    The number of each client's last write is copied with the data. So a write that comes twice has one effect, also
-    after a promotion.
-
     `view` is the view that the data here belong to. `newest_view` is the newest that this server has heard of, and is
     ahead while the server is not part of it. The primary of the newest view *leads*, that is, serves clients, once its
     backup has agreed.
@@ -188,7 +185,7 @@ class Server(Role["PrimaryBackupOptions"]):
         client, number = request_id_of(write)
         last_request = self.entries.get(f"client/{client}")
         if last_request is not None and last_request.value >= number:
-            return  # It was done before, here or by an earlier primary.
+            return  # It was done before: here, or by an earlier primary, whose `client/` rows were copied too.
 
         view = self.view
         sequence = self.last_sequence + 1

@@ -159,19 +159,18 @@ class LeaderTerm:
 
     async def send_heartbeats(self) -> None:
         """Tell all nodes who leads. Drop silent standbys, and assign late tasks again."""
-        roster = self.roster
         while not self.is_over:
             for arbiter in self.role.placement["arbiter"]:
-                await self.role.send(arbiter, Lead(view=roster.target))
+                await self.role.send(arbiter, Lead(view=self.roster.target))
             for standby in self.standbys:
-                await self.role.send(standby, Beat(epoch=self.epoch, session=roster.sessions.get(standby, 0)))
+                await self.role.send(standby, Beat(epoch=self.epoch, session=self.roster.sessions.get(standby, 0)))
             for worker in self.role.placement["worker"]:
                 if worker not in self.recalled:
                     await self.role.send(worker, Recall(epoch=self.epoch))
 
-            roster.drop_silent(self.clock.now() - self.options.suspect)
+            self.roster.drop_silent(self.clock.now() - self.options.suspect)
             if self.options.standby == "hot":
-                roster.update_target()
+                self.roster.update_target()
             if self.is_serving:
                 for task in self.schedule.pop_late():
                     self.role.spawn(self.hand_out, task)
@@ -209,16 +208,15 @@ class LeaderTerm:
 
         Only one call runs the loop at a time. A call that comes meanwhile just adds its task to the queue.
         """
-        schedule = self.schedule
-        schedule.queued[task] = None
+        self.schedule.queued[task] = None
         if self.is_handing_out:
             return
         self.is_handing_out = True
-        while schedule.queued and not self.is_over:
+        while self.schedule.queued and not self.is_over:
             if self.options.assign_cost:
                 await self.role.sleep(self.options.assign_cost)
-            worker = schedule.choose_worker()
-            self.role.spawn(self.assign, schedule.pop_batch(worker), worker)
+            worker = self.schedule.choose_worker()
+            self.role.spawn(self.assign, self.schedule.pop_batch(worker), worker)
         self.is_handing_out = False
 
     async def assign(self, tasks: list[int], worker: str) -> None:
@@ -270,7 +268,7 @@ class LeaderTerm:
         """Change the table, wait until the change is durable, and return whether this node still leads.
 
         The loop asks the roster again after each pass. A silent standby blocks the commit until the arbiters have saved
-        a view without it. The result is False if this node has stopped leading meanwhile.
+        a view without it.
         """
         for entry in entries:
             self.table.save(entry)

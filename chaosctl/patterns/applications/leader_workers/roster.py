@@ -13,33 +13,23 @@ then take over with an old table. Instead, it asks the arbiters to save a view w
 standby until a quorum has done so.
 """
 
-from dataclasses import dataclass, field
-
 from chaosctl.patterns.applications.leader_workers.protocol import View, ViewId
 
 
-@dataclass
 class Roster:
     """The nodes that follow a leader: arbiters that have its view, and standbys that have its table."""
 
-    target: View
-    """The view that the leader asks the arbiters to save."""
-    quorum: int
-    """How many arbiters decide."""
-    view: View = field(default_factory=View)
-    """The last view that a quorum of arbiters has on disk."""
-    arbiter_views: dict[str, ViewId] = field(default_factory=dict)
-    """The newest view that each arbiter has confirmed."""
-    arbiter_heard_at: dict[str, float] = field(default_factory=dict)
-    """When each arbiter last answered."""
-    sessions: dict[str, int] = field(default_factory=dict)
-    """The session of each standby. It begins when the standby joins, and ends when it falls silent."""
-    standby_heard_at: dict[str, float] = field(default_factory=dict)
-    """When each standby last answered."""
-    in_step: set[str] = field(default_factory=set)
-    """The standbys that have saved the table that they got when their session began."""
-    last_session: int = 0
-    """The number of the newest session, of any standby."""
+    def __init__(self, target: View, quorum: int) -> None:
+        self.target = target  # The view that the leader asks the arbiters to save.
+        self.view = View()  # The last view that `quorum` arbiters have on disk.
+        self.quorum = quorum
+        self.arbiter_views: dict[str, ViewId] = {}  # The newest view that each arbiter has confirmed.
+        self.arbiter_heard_at: dict[str, float] = {}
+
+        self.sessions: dict[str, int] = {}  # By standby. A session begins when it joins, and ends when it falls silent.
+        self.last_session = 0
+        self.standby_heard_at: dict[str, float] = {}
+        self.in_step: set[str] = set()
 
     def record_arbiter(self, arbiter: str, view_id: ViewId, now: float) -> None:
         """Remember which view an arbiter has on disk. The target becomes the current view once a quorum has it."""

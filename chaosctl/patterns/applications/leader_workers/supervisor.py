@@ -270,23 +270,17 @@ class Supervisor(Role[LeaderWorkersOptions]):
             await self.leader_term.receive_result(done)
 
 
-# How a supervisor becomes leader.
-#
-# A candidate needs two rounds of messages, each answered by a majority:
-#
-# 1. The survey (`Ask`, `Told`): who leads, and do you suspect it too? This promises nothing. So a standby that merely
-#    cannot hear the leader gives up here, without disturbing it.
-# 2. The claim (`Claim`, `Claimed`): promise me the next epoch. From then on, these arbiters refuse every older leader.
-#
-# Both answers carry the arbiter's view, which says who led last and which standbys are up to date.
-
-
 POLLS_PER_RETRY = 5
 """How often a candidate looks for new answers within the time `retry`."""
 
 
 class Candidacy:
-    """One attempt of a supervisor to lead. `survey` numbers the attempts."""
+    """One attempt of a supervisor to lead. `survey` numbers the attempts. A majority must answer two rounds:
+
+    1. The survey (`Ask`, `Told`): who leads, and do you suspect it too? This promises nothing. So a standby that merely
+       cannot hear the leader gives up here, without disturbing it.
+    2. The claim (`Claim`, `Claimed`): promise me the next epoch. These arbiters then refuse every older leader.
+    """
 
     def __init__(self, supervisor: Supervisor, reason: Reason, survey: int) -> None:
         self.supervisor = supervisor
@@ -309,12 +303,11 @@ class Candidacy:
         if not self.may_succeed():
             return False
 
-        epoch = max(supervisor.epoch, *(report.view.epoch for report in self.reports.values())) + 1
-        self.epoch = epoch
-        supervisor.adopt_epoch(epoch)
+        self.epoch = max(supervisor.epoch, *(report.view.epoch for report in self.reports.values())) + 1
+        supervisor.adopt_epoch(self.epoch)
         await supervisor.store.sync("claim")  # After a crash, this standby must not join an older leader.
         for arbiter in supervisor.placement["arbiter"]:
-            await supervisor.send(arbiter, Claim(epoch=epoch))
+            await supervisor.send(arbiter, Claim(epoch=self.epoch))
         await self.wait_for_majority(self.promises)
         if len(self.promises) < supervisor.quorum() or supervisor.epoch != self.epoch:
             return False

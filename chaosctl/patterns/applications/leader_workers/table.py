@@ -18,10 +18,7 @@ LATE_PENALTY_S = 1.0
 
 
 class CopyVersion(NamedTuple):
-    """Which table a standby has installed. A higher version is newer.
-
-    A *session* lasts from when a standby joins the leader of an epoch until that leader drops it.
-    """
+    """Which table a standby has installed. A higher version is newer. For sessions, see roster.py."""
 
     epoch: int = 0
     session: int = 0

@@ -81,10 +81,6 @@ class Ledger:
         """Return the sent messages that must be compared with their receipts."""
         return [self.sent.rows[gid] for gid in sorted(self.unmatched) if gid in self.sent.rows]
 
-    def forget_matched(self) -> None:
-        """Keep in `unmatched` only the gids for which the two sides still differ."""
-        self.unmatched = {gid for gid in self.unmatched if not self.is_matched(gid)}
-
     def is_matched(self, gid: str) -> bool:
         """Return whether both nodes have the same record of a message, or neither has one."""
         message = self.sent.rows.get(gid)
@@ -147,7 +143,7 @@ class Reconciler:
             await self.check_receipt(ledger, message)
         for gid in await self.receipts_without_message(ledger):
             await self.restore_lost_message(gid, ledger.receipts.rows[gid])
-        ledger.forget_matched()
+        ledger.unmatched = {gid for gid in ledger.unmatched if not ledger.is_matched(gid)}
 
     # Reading both sides.
 
