@@ -53,7 +53,6 @@ class BelievesItself(Voter):
     violates = "one-effective-leader"
 
     async def on_who_leads(self, request: WhoLeads) -> None:
-        """Answer at once."""
         if self.state == LEADER:
             await self.reply(request, WhoLeadsOk(leader=self.node_id, term=self.current_term))
         else:

@@ -1,8 +1,8 @@
 """The pattern `failure-detector`: nodes send heartbeats, and monitors suspect those whose heartbeats stop.
 
-It tests the rules of suspicion.py on their own, without a protocol above them. A `Watched` node sends numbered
-heartbeats. A `Monitor` has one `Suspicion` for each such node, and tells clients which nodes it suspects. In the end, it
-suspects a crashed node for ever (completeness), and trusts one whose heartbeats come in time (accuracy).
+It tests the rules of suspicion.py on their own. A `Watched` node sends numbered heartbeats. A `Monitor` has one
+`Suspicion` for each such node, and tells clients which nodes it suspects. In the end, it suspects a crashed node for
+ever (completeness), and trusts one whose heartbeats come in time (accuracy).
 
 T. Chandra, S. Toueg, "Unreliable Failure Detectors for Reliable Distributed Systems" (1996), for these properties; W.
 Chen, S. Toueg, M. K. Aguilera, "On the Quality of Service of Failure Detectors" (2002), for the metrics: the time to

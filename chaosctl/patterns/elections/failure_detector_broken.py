@@ -13,7 +13,6 @@ class WaitsForFirstHeartbeat(Monitor):
     violates = "strong-completeness"
 
     def new_suspicion(self, node: str) -> Suspicion:
-        """Wait for the first heartbeat without a limit."""
         suspicion = super().new_suspicion(node)
         suspicion.detector.fresh_until = math.inf
         return suspicion
@@ -25,7 +24,6 @@ class NeverForgives(Monitor):
     violates = "eventual-accuracy"
 
     async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
-        """Ignore heartbeats of suspected nodes."""
         if not self.suspicions[heartbeat.src].was_suspected:
             await super().on_heartbeat(heartbeat)
 

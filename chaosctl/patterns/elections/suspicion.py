@@ -27,9 +27,6 @@ from chaosctl.node.event import Event
 from chaosctl.node.pattern import Interval, Options, Timeout
 from chaosctl.node.role import Role
 
-# The three rules.
-
-
 GAP_WINDOW = 200
 """Phi accrual: number of times between heartbeats that count. The paper uses 1,000."""
 
@@ -137,9 +134,6 @@ def make_detector(options: DetectorOptions, now: float) -> FailureDetector:
     if options.detector == "phi-accrual":
         return PhiAccrual(options.phi, options.heartbeat, now)
     return FixedTimeout(options.suspect, now)
-
-
-# A rule in use: whom a role suspects.
 
 
 class Suspected(Event):

@@ -23,7 +23,6 @@ class FixedPeer(Replica):
     violates = "convergence"
 
     def choose_peer(self) -> str:
-        """Return the other node of the pair."""
         index = self.nodes.index(self.node_id)
         partner = index + 1 if index % 2 == 0 else index - 1
         # With an odd number of nodes, the last one has no partner, and chooses itself.
@@ -36,7 +35,6 @@ class VolatileHints(Handoff):
     violates = "convergence"
 
     async def on_hint(self, hint: Hint) -> None:
-        """Answer before the hint is on disk."""
         self.hints[f"hint/{hint.replica}/{hint.key}"] = MissedUpdate(hint.replica, hint.key, hint.state)
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
 

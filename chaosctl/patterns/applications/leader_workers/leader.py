@@ -240,7 +240,7 @@ class LeaderTerm:
         """Count a worker's result if it is for the latest assignment. Release it once no takeover can lose it."""
         held = done.held
         if self.table.counts_as_result(held):
-            self.schedule.forgive(done.src)
+            self.schedule.late_at.pop(done.src, None)  # It gets tasks again.
             await self.finish(Entry(held.task, held.fence, done.src, held.run))
         # A cold standby recovers from the workers what its checkpoint lacks. So a worker must keep its result until a
         # checkpoint has it. In the other designs, the result of a finished task is already on every disk that matters.

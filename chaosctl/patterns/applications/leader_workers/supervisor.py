@@ -275,7 +275,7 @@ POLLS_PER_RETRY = 5
 
 
 class Candidacy:
-    """One attempt of a supervisor to lead. `survey` numbers the attempts. A majority must answer two rounds:
+    """One attempt of a supervisor to lead. `survey` numbers the attempts. A majority must answer two rounds.
 
     1. The survey (`Ask`, `Told`): who leads, and do you suspect it too? This promises nothing. So a standby that merely
        cannot hear the leader gives up here, without disturbing it.

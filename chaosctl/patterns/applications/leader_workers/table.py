@@ -128,7 +128,3 @@ class Schedule:
         for task in late:
             self.late_at[self.running.pop(task).worker] = now
         return late
-
-    def forgive(self, worker: str) -> None:
-        """Treat a worker that was late like the others again."""
-        self.late_at.pop(worker, None)

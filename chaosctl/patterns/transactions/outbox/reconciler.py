@@ -7,9 +7,8 @@ looks for such losses periodically:
 - If the sender has lost a message, it takes the money again.
 - If the receiver added the money twice, or another amount, the sender tells it to correct the balance.
 
-Both tables gain a row with each message. So the sender keeps a copy of each in memory, and compares only the rows that
-the databases report as changed or deleted. After a restart, which may have lost rows, a database reports all rows.
-`Ledger` holds these copies, and `Reconciler.compare` is one round of comparing and repairing.
+Both tables gain a row with each message. So the sender keeps a copy of each in a `Ledger`, and compares only the rows
+that the databases report as changed or deleted. After a restart, which may have lost rows, a database reports all rows.
 
 A *receipt* is the row that a receiver puts into its inbox for a message, and a *gid* is the ID that both share. A
 *parked* message is one that the relay gave up after too many attempts. Reconciliation also sends those again, unless
