@@ -59,13 +59,13 @@ EVENTUAL = (
         edits=(
             Edit(
                 "Replica.merge",
-                old="return merge_states(one, other)",
+                old="return merge_states(one, other) or other",
                 new="""
                 if isinstance(one, Counter) and isinstance(other, Counter):
                     for actor, (added, subtracted) in other.slots.items():
                         one = one.increment(actor, added).increment(actor, -subtracted)
                     return one
-                return merge_states(one, other)
+                return merge_states(one, other) or other
                 """,
             ),
         ),
@@ -93,11 +93,11 @@ EVENTUAL = (
         edits=(
             Edit(
                 "Replica.merge",
-                old="return merge_states(one, other)",
+                old="return merge_states(one, other) or other",
                 new="""
                 if isinstance(one, Elements) and isinstance(other, Elements):
                     return Elements(tuple(sorted({*one.items, *other.items})), {**one.known, **other.known})
-                return merge_states(one, other)
+                return merge_states(one, other) or other
                 """,
             ),
         ),
@@ -111,12 +111,12 @@ EVENTUAL = (
         edits=(
             Edit(
                 "Replica.merge",
-                old="return merge_states(one, other)",
+                old="return merge_states(one, other) or other",
                 new="""
                 if isinstance(one, Siblings) and isinstance(other, Siblings):
                     merged = merge_states(one, other)
                     return Siblings(merged.items[:1], merged.known)
-                return merge_states(one, other)
+                return merge_states(one, other) or other
                 """,
             ),
         ),

@@ -171,14 +171,16 @@ class Counter(msgspec.Struct, frozen=True, tag=True):
 State = Latest | Siblings | Elements | Counter
 
 
-def merge_states(one: State | None, other: State) -> State:
-    """Merge two states of a key. The first may be missing.
+def merge_states(one: State | None, other: State | None) -> State | None:
+    """Merge two states of a key, which may be missing.
 
     Clients may misuse one key as two types, such as a set and a counter. These cannot be merged. The type whose name
     sorts last then wins, which is arbitrary but the same on all replicas.
     """
     if one is None:
         return other
+    if other is None:
+        return one
     if type(one) is not type(other):
         return max(one, other, key=lambda state: type(state).__name__)
     return one.merge(other)  # type: ignore[arg-type]  # Both have the same type, see above.

@@ -436,8 +436,8 @@ class Replica(Role["EventualOptions"]):
         self.emit(Stored(key=key.removeprefix("key/"), version=crc32(encoded)))
 
     def merge(self, one: State | None, other: State) -> State:
-        """Merge two states. This is a method so that a broken variant can replace it."""
-        return merge_states(one, other)
+        """Merge `other` into `one`, which may be missing. This is a method so that a broken variant can replace it."""
+        return merge_states(one, other) or other
 
     def merge_all(self, states: Iterable[State | None]) -> State | None:
         """Merge the states that are not missing."""
@@ -505,7 +505,7 @@ class Handoff(Role["EventualOptions"]):
         """
         name = f"hint/{hint.replica}/{hint.key}"
         before = self.hints[name].state if name in self.hints else None
-        self.hints[name] = MissedUpdate(hint.replica, hint.key, merge_states(before, hint.state))
+        self.hints[name] = MissedUpdate(hint.replica, hint.key, merge_states(before, hint.state) or hint.state)
         self.store.put(name, self.hints[name])
         await self.store.sync("hint")
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))

@@ -14,7 +14,7 @@ class TiesByArrival(Replica):
         """Ignore the writer in the timestamp."""
         if isinstance(one, Latest) and isinstance(other, Latest) and one.stamp.time == other.stamp.time:
             return one
-        return merge_states(one, other)
+        return merge_states(one, other) or other
 
 
 class FixedPeer(Replica):

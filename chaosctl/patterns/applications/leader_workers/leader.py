@@ -250,7 +250,7 @@ class LeaderTerm:
 
     async def finish(self, entry: Entry) -> None:
         """Count this run of a task, and answer the clients that wait for it."""
-        self.schedule.stop_timeout(entry.task)
+        self.schedule.running.pop(entry.task, None)
         if await self.commit([entry]):
             self.finished.add(entry.task)
             self.role.emit(Finished(epoch=self.epoch, task=entry.task, run=entry.run))

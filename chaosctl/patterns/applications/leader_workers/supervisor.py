@@ -303,11 +303,12 @@ class Candidacy:
         if not self.may_succeed():
             return False
 
-        self.epoch = max(supervisor.epoch, *(report.view.epoch for report in self.reports.values())) + 1
-        supervisor.adopt_epoch(self.epoch)
+        epoch = max(supervisor.epoch, *(report.view.epoch for report in self.reports.values())) + 1
+        self.epoch = epoch
+        supervisor.adopt_epoch(epoch)
         await supervisor.store.sync("claim")  # After a crash, this standby must not join an older leader.
         for arbiter in supervisor.placement["arbiter"]:
-            await supervisor.send(arbiter, Claim(epoch=self.epoch))
+            await supervisor.send(arbiter, Claim(epoch=epoch))
         await self.wait_for_majority(self.promises)
         if len(self.promises) < supervisor.quorum() or supervisor.epoch != self.epoch:
             return False
@@ -323,10 +324,9 @@ class Candidacy:
 
     def is_leader_wanted(self) -> bool:
         """Return whether a majority has answered the survey and, if silence is the reason, misses the leader too."""
-        quorum = self.supervisor.quorum()
         if self.reason in {"detector", "election"}:
-            return sum(report.is_suspected for report in self.reports.values()) >= quorum
-        return len(self.reports) >= quorum
+            return sum(report.is_suspected for report in self.reports.values()) >= self.supervisor.quorum()
+        return len(self.reports) >= self.supervisor.quorum()
 
     def may_succeed(self) -> bool:
         """Return whether this node may succeed the leader of the newest view.

@@ -117,10 +117,6 @@ class Schedule:
         timeout = max(self.options.task_timeout, len(self.running) * self.options.work)
         self.running[task] = RunningTask(self.clock.now() + timeout, worker)
 
-    def stop_timeout(self, task: int) -> None:
-        """Expect no result for this task any more."""
-        self.running.pop(task, None)
-
     def pop_late(self) -> list[int]:
         """Remove and return the tasks that have missed their deadline."""
         now = self.clock.now()
