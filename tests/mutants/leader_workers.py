@@ -77,7 +77,7 @@ LEADER_WORKERS = (
             Edit(
                 "LeaderTerm.begin",
                 old="is_incomplete = not self.table.is_complete",
-                new="is_incomplete = is_switch and is_cold",
+                new='is_incomplete = is_switch and self.options.standby == "cold"',
             ),
         ),
         check="recovery-point",
