@@ -30,8 +30,8 @@ EVENTUAL = (
                 "Replica.next_stamp",
                 old="return Stamp(previous.time + 1, self.actor)",
                 new="""
-                self.last_reading += 1
-                return Stamp(self.last_reading, self.actor)
+                self.last_stamp_time += 1
+                return Stamp(self.last_stamp_time, self.actor)
                 """,
             ),
         ),
@@ -59,13 +59,13 @@ EVENTUAL = (
         edits=(
             Edit(
                 "Replica.merge",
-                old="return merge_states(one, other)",
+                old="return merge_states(one, other) or other",
                 new="""
                 if isinstance(one, Counter) and isinstance(other, Counter):
                     for actor, (added, subtracted) in other.slots.items():
                         one = one.increment(actor, added).increment(actor, -subtracted)
                     return one
-                return merge_states(one, other)
+                return merge_states(one, other) or other
                 """,
             ),
         ),
@@ -93,11 +93,11 @@ EVENTUAL = (
         edits=(
             Edit(
                 "Replica.merge",
-                old="return merge_states(one, other)",
+                old="return merge_states(one, other) or other",
                 new="""
                 if isinstance(one, Elements) and isinstance(other, Elements):
                     return Elements(tuple(sorted({*one.items, *other.items})), {**one.known, **other.known})
-                return merge_states(one, other)
+                return merge_states(one, other) or other
                 """,
             ),
         ),
@@ -111,12 +111,12 @@ EVENTUAL = (
         edits=(
             Edit(
                 "Replica.merge",
-                old="return merge_states(one, other)",
+                old="return merge_states(one, other) or other",
                 new="""
                 if isinstance(one, Siblings) and isinstance(other, Siblings):
                     merged = merge_states(one, other)
                     return Siblings(merged.items[:1], merged.known)
-                return merge_states(one, other)
+                return merge_states(one, other) or other
                 """,
             ),
         ),
@@ -217,7 +217,7 @@ EVENTUAL = (
         edits=(
             Edit(
                 "Replica.merge_in",
-                old="newer = {key: self.merge(self.copies.get(key), state) or state for key, state in states.items()}",
+                old="newer = {key: self.merge(self.copies.get(key), state) for key, state in states.items()}",
                 new="newer = states",
             ),
         ),

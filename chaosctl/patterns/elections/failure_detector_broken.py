@@ -3,7 +3,8 @@
 import math
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.elections.failure_detector import Heartbeat, Monitor, Suspicion
+from chaosctl.patterns.elections.failure_detector import Heartbeat, Monitor
+from chaosctl.patterns.elections.suspicion import Suspicion
 
 
 class WaitsForFirstHeartbeat(Monitor):
@@ -12,7 +13,6 @@ class WaitsForFirstHeartbeat(Monitor):
     violates = "strong-completeness"
 
     def new_suspicion(self, node: str) -> Suspicion:
-        """Wait for the first heartbeat without a limit."""
         suspicion = super().new_suspicion(node)
         suspicion.detector.fresh_until = math.inf
         return suspicion
@@ -24,7 +24,6 @@ class NeverForgives(Monitor):
     violates = "eventual-accuracy"
 
     async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
-        """Ignore heartbeats of suspected nodes."""
         if not self.suspicions[heartbeat.src].was_suspected:
             await super().on_heartbeat(heartbeat)
 

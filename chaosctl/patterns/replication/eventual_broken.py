@@ -10,11 +10,11 @@ class TiesByArrival(Replica):
 
     violates = "convergence"
 
-    def merge(self, one: State | None, other: State | None) -> State | None:
+    def merge(self, one: State | None, other: State) -> State:
         """Ignore the writer in the timestamp."""
         if isinstance(one, Latest) and isinstance(other, Latest) and one.stamp.time == other.stamp.time:
             return one
-        return merge_states(one, other)
+        return merge_states(one, other) or other
 
 
 class FixedPeer(Replica):
@@ -23,7 +23,6 @@ class FixedPeer(Replica):
     violates = "convergence"
 
     def choose_peer(self) -> str:
-        """Return the other node of the pair."""
         index = self.nodes.index(self.node_id)
         partner = index + 1 if index % 2 == 0 else index - 1
         # With an odd number of nodes, the last one has no partner, and chooses itself.
@@ -36,7 +35,6 @@ class VolatileHints(Handoff):
     violates = "convergence"
 
     async def on_hint(self, hint: Hint) -> None:
-        """Answer before the hint is on disk."""
         self.hints[f"hint/{hint.replica}/{hint.key}"] = MissedUpdate(hint.replica, hint.key, hint.state)
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
 

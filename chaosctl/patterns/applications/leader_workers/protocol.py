@@ -17,7 +17,7 @@ import msgspec
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
 from chaosctl.node.pattern import Duration, Interval, Timeout
-from chaosctl.patterns.elections.failure_detector import DetectorOptions
+from chaosctl.patterns.elections.suspicion import DetectorOptions
 
 Reason = Literal["itself", "operator", "detector", "election"]
 """Why a supervisor tries to lead: it was the last leader, an operator ordered it, or it suspects the leader and is the
@@ -69,9 +69,14 @@ class Entry(msgspec.Struct, frozen=True):
     run: str = ""
 
     @property
+    def is_done(self) -> bool:
+        """Whether a run of the task counts."""
+        return bool(self.run)
+
+    @property
     def sort_key(self) -> tuple[bool, Fence]:
         """Return what orders the states of a task: an open one before a finished one, then by assignment."""
-        return bool(self.run), self.fence
+        return self.is_done, self.fence
 
 
 class Order(msgspec.Struct, frozen=True):
