@@ -103,6 +103,8 @@ class StatementOrder:
         ]
         if violations:
             return violated(violations[0].why, *violations[0].evidence, problems=len(violations))
+        if not _answers(recording):
+            return too_few_operations(recording, "No client received a balance.")
         return passed("The final statement matches every answer.", entries=len(longest.entries))
 
 
@@ -179,6 +181,11 @@ def _final_statements(recording: Recording) -> list[_Statement]:
     ]
 
 
+def _answers(recording: Recording) -> list[Call]:
+    """Return the operations that returned a balance and its place."""
+    return _acknowledged_calls(recording) + successful_calls(recording, "balance")
+
+
 def _acknowledged_calls(recording: Recording) -> list[Call]:
     return [call for call in calls_of(recording) if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "ok"]
 
@@ -249,9 +256,8 @@ def _find_inconsistent_statements(statements: list[_Statement], longest: _Statem
 def _find_inconsistent_answers(recording: Recording, statement: _Statement, opening: int) -> Iterator[CheckResult]:
     """Find answers with a balance that the statement contradicts, or with a place that real time contradicts."""
     balances = list(accumulate((entry.change for entry in statement.entries), initial=opening))
-    answers = _acknowledged_calls(recording) + successful_calls(recording, "balance")
     advancing_answers: list[Call] = []  # Those that had a higher place than all before them.
-    for call in sorted(answers, key=lambda call: (call.last.time, call.invoked.index)):
+    for call in sorted(_answers(recording), key=lambda call: (call.last.time, call.invoked.index)):
         yield from _find_wrong_balance(call, balances, statement)
         yield from _find_stale_place(call, advancing_answers)
         if not advancing_answers or _place(call) > _place(advancing_answers[-1]):
@@ -259,13 +265,15 @@ def _find_inconsistent_answers(recording: Recording, statement: _Statement, open
 
 
 def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) -> Iterator[CheckResult]:
-    """Compare an answer with `balances`, which has the statement's balance at each place."""
+    """Compare an answer with the statement at its place. `balances` has the balance at each place."""
     place = _place(call)
     balance = int(call.result["balance"])
     if place >= len(balances):
         contradiction = f"ends with entry {len(balances) - 1}"
     elif balances[place] != balance:
         contradiction = f"gives {balances[place]}"
+    elif call.invoked.f in ENTRY_OPERATIONS and (place == 0 or statement.entries[place - 1] != _entry_of(call)):
+        contradiction = f"does not have {_entry_text(call)} there"
     else:
         return
     why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {contradiction}."
