@@ -35,7 +35,8 @@ ACCEPTED = 'n1 accepted_transfer gid=g legs={"a0":-5,"a1":5}'
         (f"{ACCEPTED}; {DEBIT}; {WRONG_CREDIT}", "fail"),  # Arrived on another account.
         (f"{DEBIT}; {WRONG_REFUND}", "fail"),  # Paid back to the wrong account.
         (f"{DEBIT}; {CREDIT}; n2 committed gid=g", "fail"),  # Arrived twice.
-        (f"@end-10 {DEBIT}", "pass"),  # On its way as the run ended.
+        (f"{DEBIT}; {CREDIT}; @end-10 {DEBIT_OF_H}", "pass"),  # h was on its way as the run ended.
+        (f"@end-10 {DEBIT}", "unknown"),  # So was the only transfer.
         (f"{DEBIT}; @end-1000 !n2 killed incarnation=0", "unknown"),  # n2 is down.
         (f"{DEBIT}; !n2 started lost_syncs=1", "unknown"),  # Its disk forgot what it had.
         # Aborted too late for a refund:

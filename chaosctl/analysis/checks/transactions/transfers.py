@@ -43,6 +43,8 @@ class EventualAtomicity:
         due = [transfer for transfer in transfers if transfer.commits[0].event.time <= cutoff_ns]
         unfinished = [transfer for transfer in due if not transfer.is_finished(requested.get(transfer.gid))]
         counts = {"transfers": len(transfers), "half": len(unfinished)}
+        if not due and not any(transfer.is_finished(requested.get(transfer.gid)) for transfer in transfers):
+            return too_few_operations(recording, "Every transfer was still in progress when the run ended.")
         if not unfinished:
             return passed("Every transfer is complete or undone.", **counts)
 
