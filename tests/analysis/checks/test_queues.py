@@ -9,12 +9,12 @@ from chaosctl.analysis.verdict.decide import judge_check
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 
-def parse_queue_history(text: str) -> RecordingBuilder:
+def parse_queue_history(text: str, **info) -> RecordingBuilder:
     """Parse consecutive operations: `+1` enqueues, `-1` dequeues, `-` finds nothing, and `?` means no answer.
 
     `+1!` is refused.
     """
-    run = RecordingBuilder()
+    run = RecordingBuilder(**info)
     for word in text.split():
         digits = word.strip("+-?!")
         number = int(digits) if digits else None
@@ -58,6 +58,19 @@ def test_a_drain_receives_all_that_is_left():
     assert run.then("drain", result=[2, 3]).check("total-queue").result == "pass"
     assert run.then("drain", result=[]).check("total-queue").result == "pass"
     assert parse_queue_history("+1 +2").then("drain", result=[2]).check("total-queue").result == "fail"
+
+
+def test_a_finding_names_the_message_and_not_its_whole_drain():
+    invented = parse_queue_history("+1 +2").then("drain", result=[1, 2, 7]).check("total-queue")
+    assert "received 7, which no client had sent" in invented.why
+    repeated = parse_queue_history("+1 +2").then("drain", result=[1, 2, 2]).check("single-delivery")
+    assert repeated.why == "2 came out of the queue 2 times."
+
+
+@pytest.mark.parametrize(("text", "verdict"), [("+1 -1 -1 -", "pass"), ("+1 -1 -1 -1 -", "fail")])
+def test_an_initial_message_that_is_sent_again_may_come_out_twice(text, verdict):
+    recording = parse_queue_history(text, initial=[1]).recording()
+    assert judge_check("single-delivery", recording).result == verdict
 
 
 def test_an_unanswered_drain_may_have_taken_all_that_was_left():

@@ -14,7 +14,7 @@ For example, after "a" and then "b" were enqueued and acknowledged, one client d
 
 import re
 from bisect import bisect_left
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Self
@@ -94,6 +94,13 @@ class SingleDelivery:
         return passed("No message came out of the queue twice.", received=received)
 
 
+class _Received(NamedTuple):
+    """A message, and the dequeues and drains that returned it."""
+
+    message: Hashable
+    dequeues: list[Call]
+
+
 class _Delivery(NamedTuple):
     """The two operations of one message."""
 
@@ -158,13 +165,13 @@ class _QueueHistory:
         """Whether it lacks more messages than its unanswered dequeues can have taken."""
         return not self.has_unanswered_drain and len(self.missing_from_empty_queue) > self.unanswered_dequeue_count
 
-    def invented(self) -> Iterator[Call]:
-        """Yield the first dequeue of each message that was neither there at the start nor enqueued before."""
+    def invented(self) -> Iterator[_Received]:
+        """Yield each message that was neither there at the start nor enqueued before."""
         initial = set(self.initial)
-        for message, (first_dequeue, *_) in self.received.items():
+        for message, dequeues in self.received.items():
             enqueues = (call for call in self.sent.get(message, ()) if call.outcome != "fail")
-            if message not in initial and not any(call.invoked.index < first_dequeue.last.index for call in enqueues):
-                yield first_dequeue
+            if message not in initial and not any(call.invoked.index < dequeues[0].last.index for call in enqueues):
+                yield _Received(message, dequeues)
 
     def lost_initial(self) -> list[Hashable]:
         """Return the initial messages that it never gave out, unless unanswered dequeues may have them."""
@@ -206,23 +213,24 @@ class _QueueHistory:
                 reorderings.append(_Reordering(overtaken=delivery, overtaker=rival))
         return reorderings
 
-    def duplicates(self) -> list[list[Call]]:
-        """Return the dequeues of each message that came out more often than it was sent."""
+    def duplicates(self) -> list[_Received]:
+        """Return each message that came out more often than it went in. An invented one may come out once."""
+        initial_counts = Counter(self.initial)
         repeated = []
         for message, dequeues in self.received.items():
             times_sent = sum(call.outcome != "fail" for call in self.sent.get(message, ()))
-            if len(dequeues) > max(1, times_sent):  # An initial message comes out once without being sent.
-                repeated.append(dequeues)
+            if len(dequeues) > max(1, initial_counts[message] + times_sent):
+                repeated.append(_Received(message, dequeues))
         return repeated
 
 
 class Tally(NamedTuple):
     """The anomalies and totals of all queues in a history."""
 
-    invented: list[Call]
+    invented: list[_Received]
     lossy_queues: list[_QueueHistory]
     lost_initial: list[Hashable]
-    duplicates: list[list[Call]]
+    duplicates: list[_Received]
     reorderings: list[_Reordering]
     acknowledged_count: int
     received_count: int
@@ -230,10 +238,10 @@ class Tally(NamedTuple):
     @classmethod
     def of(cls, recording: Recording, queues: list[_QueueHistory]) -> Self:
         return cls(
-            invented=[dequeue for queue in queues for dequeue in queue.invented()],
+            invented=[received for queue in queues for received in queue.invented()],
             lossy_queues=[queue for queue in queues if queue.has_lost_messages],
             lost_initial=[message for queue in queues for message in queue.lost_initial()],
-            duplicates=[dequeues for queue in queues for dequeues in queue.duplicates()],
+            duplicates=[received for queue in queues for received in queue.duplicates()],
             reorderings=[reordering for queue in queues for reordering in queue.reorderings()],
             acknowledged_count=len(successful_calls(recording, "enqueue")),
             received_count=sum(len(dequeues) for queue in queues for dequeues in queue.received.values()),
@@ -314,13 +322,9 @@ def _shows_empty_queue(call: Call, messages: list[object]) -> bool:
 # Reports.
 
 
-def _message_of(call: Call) -> object:
-    """Return what an enqueue sent, or what a dequeue received."""
-    return call.invoked.value if call.invoked.f == "enqueue" else call.result
-
-
-def _report_invented(dequeue: Call) -> CheckResult:
-    text = f"{caller_name(dequeue)} received {value_text(_message_of(dequeue))}, which no client had sent"
+def _report_invented(received: _Received) -> CheckResult:
+    dequeue = received.dequeues[0]
+    text = f"{caller_name(dequeue)} received {value_text(received.message)}, which no client had sent"
     return violated(f"{text}.", operation_evidence(dequeue.last, text))
 
 
@@ -328,7 +332,7 @@ def _report_lost(tally: Tally) -> CheckResult:
     """Report the lost messages of all queues, with evidence from the first."""
     queue = tally.lossy_queues[0]
     evidence = [
-        operation_evidence(call.last, f"{caller_name(call)} sent {value_text(_message_of(call))}: ok")
+        operation_evidence(call.last, f"{caller_name(call)} sent {value_text(call.invoked.value)}: ok")
         for call in queue.missing_from_empty_queue[:MAX_EXAMPLES]
     ]
     last_empty = max(queue.empty_dequeues, key=lambda call: call.invoked.index)
@@ -338,8 +342,9 @@ def _report_lost(tally: Tally) -> CheckResult:
     )
 
 
-def _report_duplicated(calls: list[Call]) -> CheckResult:
-    why = f"{value_text(_message_of(calls[0]))} came out of the queue {len(calls)} times."
+def _report_duplicated(received: _Received) -> CheckResult:
+    message, calls = received
+    why = f"{value_text(message)} came out of the queue {len(calls)} times."
     return violated(
         why, *(operation_evidence(call.last, f"{caller_name(call)} received it") for call in calls[:MAX_EXAMPLES])
     )
@@ -347,8 +352,8 @@ def _report_duplicated(calls: list[Call]) -> CheckResult:
 
 def _report_reordered(reordering: _Reordering) -> CheckResult:
     overtaken, overtaker = reordering
-    overtaken_text = value_text(_message_of(overtaken.enqueue))
-    overtaker_text = value_text(_message_of(overtaker.enqueue))
+    overtaken_text = value_text(overtaken.enqueue.invoked.value)
+    overtaker_text = value_text(overtaker.enqueue.invoked.value)
     why = f"{overtaker_text} came out of the queue before {overtaken_text}, and was sent after it."
     first = operation_evidence(overtaker.dequeue.last, f"{caller_name(overtaker.dequeue)} received {overtaker_text}")
     second = operation_evidence(overtaken.dequeue.last, f"{caller_name(overtaken.dequeue)} received {overtaken_text}")
