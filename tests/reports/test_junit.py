@@ -53,6 +53,13 @@ def test_expected_failure_passes(store):
     assert results_by_case(run)["verdict"] == ["system-out"]
 
 
+def test_an_expected_violation_is_no_failure_beside_a_missed_threshold(store):
+    run = store(*failed_run())
+    run.experiment.expect.violates = ["election-safety"]
+    results = results_by_case(run)
+    assert (results["election-safety"], results["availability (faults)"]) == (["system-out"], ["failure"])
+
+
 @pytest.mark.parametrize("verdict", [None, {"verdict": "unknown", "as_expected": False, "exit_code": 4}])
 def test_unknown_verdict_is_an_error(store, verdict):
     assert results_by_case(store(RunBuilder(), verdict))["verdict"] == ["error"]

@@ -39,7 +39,7 @@ def render(run: StoredRun) -> str:
     for check in summary.check_lines(run):
         _add_case(suite, run, "checks", check, evidence_lines.get(check.name, []))
     for threshold in summary.threshold_lines(run):
-        _add_case(suite, run, "limits", threshold, [])
+        _add_case(suite, run, "thresholds", threshold, [])
 
     # Count now: `len(suite)` is the number of test cases only until the properties are inserted.
     counts = {counter: str(len(list(suite.iter(tag)))) for tag, counter in COUNTER_BY_ELEMENT.items()}
@@ -93,7 +93,7 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
 def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines: list[str]) -> None:
     """Add the test case for a check or threshold, with `lines` of evidence."""
     case = SubElement(suite, "testcase", classname=f"{suite.get('name')}.{group}", name=row.name)
-    is_expected = run.verdict is not None and run.verdict.as_expected
+    is_expected = row.name in run.experiment.expect.violates or bool(run.verdict and run.verdict.as_expected)
     if row.result == "unknown":
         SubElement(case, "skipped", message=f"unknown: {row.text}")
     elif row.result == "fail" and not is_expected:

@@ -23,6 +23,9 @@ from chaosctl.support.text import printable
 
 MAX_LABEL_CHARS = 64
 
+NOUN_BY_VERB = {"SELECT": "read", "INSERT": "write", "UPDATE": "write", "DELETE": "write"}
+"""What a folded arrow counts, by the first word of a label. All others count as messages."""
+
 FAULT_REMARKS = {"reset": "connection reset", "delay": "delayed", "partition": "blocked", "loss": "lost"}
 
 
@@ -58,10 +61,10 @@ def _foldable_link(step: Hop | FaultPeriod, *, folds_writes: bool) -> tuple[str,
 
 
 def _folded(hops: list[Hop]) -> Arrow:
-    """Return one arrow for several messages. If their labels are too long, it only counts the reads and writes."""
+    """Return one arrow for several messages. If their labels are too long, it only counts them."""
     label = ", ".join(hop.label for hop in hops)
     if len(label) > MAX_LABEL_CHARS and len(hops) > 1:
-        counts = Counter("read" if hop.label.startswith("SELECT") else "write" for hop in hops)
+        counts = Counter(NOUN_BY_VERB.get(hop.label.partition(" ")[0], "message") for hop in hops)
         label = ", ".join(count_text(count, noun) for noun, count in counts.items())
     return _arrow(replace(hops[0], label=label))
 
