@@ -2,7 +2,7 @@
 
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import Role
-from chaosctl.patterns.replication.primary_backup import Entries, Replicate, ReplicateOk, Server, View, highest_sequence
+from chaosctl.patterns.replication.primary_backup import Entries, Replicate, ReplicateOk, Server, View
 
 
 class ReadsAlone(Server):
@@ -19,9 +19,9 @@ class NoFence(Server):
 
     violates = "linearizable"
 
-    def accepts(self, request: Replicate) -> bool:
+    def accepts(self, request: Replicate) -> bool:  # noqa: ARG002 - that is the bug.
         """Ignore the view."""
-        return bool(request.view)
+        return True
 
 
 class AcknowledgesFirst(Server):
@@ -30,11 +30,10 @@ class AcknowledgesFirst(Server):
     violates = "linearizable"
 
     async def on_replicate(self, request: Replicate) -> None:
-        """Answer before the sync."""
+        """Answer without a sync."""
         if not self.accepts(request):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"in view {self.view.number}")
-        self.save(request.entries)
-        self.last_sequence = highest_sequence(self.entries)  # A late message may have overwritten the last write.
+        self.save({row: entry for row, entry in request.entries.items() if self.is_newer(row, entry)})
         await self.reply(request, ReplicateOk())
 
 
