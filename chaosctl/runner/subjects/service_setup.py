@@ -60,14 +60,16 @@ def install_services(
 
 
 def results_folders_around(run_folder: Path) -> list[Path]:
-    """Return the folders of results that contain a run, innermost first.
+    """Return the folders of the experiments beside a run. RESULTS itself may hold sources too, as with `--results .`.
 
     A run is in RESULTS/EXPERIMENT/, beside the link to the latest one. If it belongs to a comparison or to another
     run, its RESULTS is inside that one's folder, which has such a link beside it too.
     """
     experiment_folder, *outer_folders = run_folder.resolve().parents
     linking_folders = [folder for folder in outer_folders if (folder / LATEST_LINK).is_symlink()]
-    return [folder.parent for folder in (experiment_folder, *linking_folders)]
+    results_folders = [folder.parent for folder in (experiment_folder, *linking_folders)]
+    links = [link for results in results_folders for link in results.glob(f"*/{LATEST_LINK}") if link.is_symlink()]
+    return sorted({experiment_folder, *(link.parent for link in links)})
 
 
 def _deployment_class(experiment: Experiment) -> type[ServiceDeployment]:

@@ -10,6 +10,8 @@ def test_results_are_found_by_their_layout_and_not_by_their_name(tmp_path):
     results = tmp_path.resolve() / "results" / "project" / "other"
     run = create_run_folder(results, "shop", 1, STARTED)
     control_run = create_run_folder(run / "without-faults", "shop", 1, STARTED)
+    create_run_folder(results, "blog", 1, STARTED)
+    (results / "sources").mkdir()
 
-    assert results_folders_around(run) == [results]
-    assert results_folders_around(control_run) == [run / "without-faults", results]
+    assert results_folders_around(run) == [results / "blog", results / "shop"]
+    assert results_folders_around(control_run) == [results / "blog", results / "shop", control_run.parent]
