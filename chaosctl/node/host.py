@@ -113,8 +113,8 @@ class Settings(msgspec.Struct, kw_only=True):
     seed: int = 0
     incarnation: int = 0
     """How often the node has restarted."""
-    was_up: bool = False
-    """Whether an earlier incarnation became ready."""
+    finished_steps: list[str] = []
+    """The steps of a first start that earlier incarnations have reported as done, such as "setup"."""
     origin_ns: int = 0
     """Reading of CLOCK_MONOTONIC at run time 0."""
     slowdown: float = 1.0

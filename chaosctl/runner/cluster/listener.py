@@ -4,7 +4,7 @@ Reports bypass the network, so no fault can drop them. The listener records each
 of faults and scripted operations. It also shows them the messages that the router passes on.
 """
 
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 
@@ -58,11 +58,13 @@ class ProblemReport(msgspec.Struct, tag_field="type", tag="problem"):
     what: str = ""
 
 
-class OnceReport(msgspec.Struct, tag_field="type", tag="once_ended"):
-    """An adapter has run all programs with `once` that it was given."""
+class StepReport(msgspec.Struct, tag_field="type", tag="step_done"):
+    """An adapter has run its programs with `once`, or its setup."""
+
+    step: Literal["once", "setup"]
 
 
-_decode_report = msgspec.json.Decoder(EventReport | SyncReport | PointReport | ProblemReport | OnceReport).decode
+_decode_report = msgspec.json.Decoder(EventReport | SyncReport | PointReport | ProblemReport | StepReport).decode
 
 
 class NodeListener:
@@ -112,8 +114,8 @@ class NodeListener:
                 self._on_point(node, report)
             case ProblemReport():
                 self._journal.event(NodeProblem, node=node, why=report.what)
-            case OnceReport():
-                self._members.by_name[node].has_run_once_programs = True
+            case StepReport(step=step):
+                self._members.by_name[node].finished_steps = sorted({*self._members.by_name[node].finished_steps, step})
 
     def _on_event(self, node: str, report: EventReport) -> None:
         event = EventRow(

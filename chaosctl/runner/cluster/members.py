@@ -70,8 +70,6 @@ class Member(msgspec.Struct):
     incarnation: int = -1
     """Counts from 0; -1 before the first start."""
     state: Literal["down", "starting", "up"] = "down"
-    was_up: bool = False
-    """Whether any incarnation has been up."""
     is_exiting: bool = False
     """A fault has killed or terminated the process, but its exit has not been reported yet."""
     is_paused: bool = False
@@ -86,7 +84,8 @@ class Member(msgspec.Struct):
     leads: tuple[int, int] | None = None
     """The term in which it claims to lead, and since when. Only faults use this; checks read the recording."""
     is_init_overdue: bool = False
-    has_run_once_programs: bool = False
+    finished_steps: list[str] = msgspec.field(default_factory=list)
+    """The steps of a first start that it has reported as done, so that no later incarnation repeats them."""
     pending_restart: DiskLoss | None = None
     """Set while a restart has to wait, to what the disk then loses."""
     started_ns: int = 0
@@ -233,7 +232,7 @@ class Members:
             Started, node=name, incarnation=incarnation, wiped=loss.is_wiped, lost_syncs=loss.last_syncs
         )
         armed = [replace(point, seen=member.points_seen.get(point.name, 0)) for point in member.armed]
-        self._runtime.start(self._config.make_launch(name, incarnation, armed, loss, was_up=member.was_up))
+        self._runtime.start(self._config.make_launch(name, incarnation, armed, loss, member.finished_steps))
         self._send_handshake(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, INIT_MSG_ID)
         self.on_start(name)
         self._check_init_timeout(member, member.incarnation)
@@ -248,7 +247,6 @@ class Members:
             self._send_handshake(name, greeting, GREETING_MSG_ID)
         elif message_type == "init_ok" or (greeting is not None and in_reply_to == GREETING_MSG_ID):
             member.state = "up"
-            member.was_up = True
             self.start_failures.pop(name, None)
             self._journal.event(Ready, node=name, incarnation=member.incarnation)
             self._readiness_changed.set()

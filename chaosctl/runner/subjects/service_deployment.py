@@ -6,6 +6,8 @@ them and may be wrong, so a preflight tries them first.
 
 from typing import TYPE_CHECKING
 
+import trio
+
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
@@ -17,6 +19,7 @@ from chaosctl.runner.subjects.deployment import Deployment, Driver, Parts
 from chaosctl.runner.trials.driver import Search
 from chaosctl.services.adapter.instructions import once_node
 from chaosctl.services.linux.carrier import Carrier, Run
+from chaosctl.services.linux.power_cut import can_lose_power, sync_disk
 from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
@@ -51,6 +54,13 @@ class ServiceDeployment(Deployment):
         runtime.on_signal = self._carrier.repeat_signal
         await self._carrier.carry(Run(self.router.network, runtime, runtime.root_pids, report, self.router.labeller))
 
+    async def start(self) -> None:
+        """Then sync the disks that can lose power: a power cut must not undo the setup, on any replica."""
+        await super().start()
+        members = self.parts.members
+        for folder in filter(can_lose_power, map(members.data_directory, members.names)):
+            await trio.to_thread.run_sync(sync_disk, folder)
+
     async def prepare_start(self, ready_nodes: list[str]) -> None:
         await self._carrier.prepare_start(ready_nodes)
 
@@ -61,7 +71,7 @@ class ServiceDeployment(Deployment):
         if (first := once_node(self.parts.experiment.system)) and first in nodes:
             self.parts.members.start(first)
             member = self.parts.members.by_name[first]
-            await clock.wait_while(lambda: not member.has_run_once_programs and not failed)
+            await clock.wait_while(lambda: "once" not in member.finished_steps and not failed)
             nodes = [] if failed else [node for node in nodes if node != first]
 
         deadlines_ns = {

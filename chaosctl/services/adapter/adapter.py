@@ -40,7 +40,7 @@ from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.adapter.workers import PinningUnderLoad, WorkerPool
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.namespaces import enter_namespaces
-from chaosctl.services.linux.power_cut import can_lose_power, restore_power, sync_disk
+from chaosctl.services.linux.power_cut import can_lose_power, restore_power
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.tcp_table import has_listener
 from chaosctl.services.servers.queries import QueryRequest
@@ -72,7 +72,6 @@ def main() -> None:
     data_folder = Path.cwd()
     settings = read_settings(os.environ)
     is_first_start = settings.incarnation == 0
-    needs_setup = not settings.was_up  # A container may exit at its first start, and rely on its `restart`.
     if can_lose_power(data_folder) and not is_first_start:
         _restore_power(data_folder, instructions.start_timeout)
 
@@ -81,14 +80,16 @@ def main() -> None:
     output = _Output(instructions.node.name, settings.incarnation)
     if is_first_start:
         driver.run_once_programs()
-        output.report_once_ended()
+        output.report_step("once")
 
     if commands := driver.commands():  # There are none if the user runs the service, and gives only its `endpoints`.
         _wait_for_free_ports(instructions)
         programs.start(commands, driver.system, driver.container)
-        _wait_until_ready(driver, instructions.start_timeout, needs_setup=needs_setup)
-        if can_lose_power(data_folder) and needs_setup:
-            sync_disk(data_folder)  # A power cut must not undo the initial setup.
+        deadline = time.monotonic() + instructions.start_timeout
+        if "setup" not in settings.finished_steps:  # A container may exit at first, and rely on its `restart`.
+            _repeat_until_no_error(driver.try_setup, deadline, instructions.start_timeout)
+            output.report_step("setup")
+        _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout)
 
     init = msgspec.json.decode(sys.stdin.buffer.readline())
     output.answer(init, {"type": "init_ok"})
@@ -116,19 +117,12 @@ def _wait_for_free_ports(instructions: Instructions) -> None:
         time.sleep(POLL_S)
 
 
-def _wait_until_ready(driver: SystemDriver, timeout_s: float, *, needs_setup: bool) -> None:
-    """Repeat the setup until it succeeds, and then poll until the service is ready. Exit after the timeout."""
-    deadline = time.monotonic() + timeout_s
-
-    def repeat_until_no_error(attempt: Callable[[], str | None]) -> None:
-        while error := attempt():
-            if time.monotonic() > deadline:
-                exit_adapter(f"the service was not ready after {timeout_s:g} s: {error}")
-            time.sleep(POLL_S)
-
-    if needs_setup:
-        repeat_until_no_error(driver.try_setup)
-    repeat_until_no_error(driver.why_not_ready)
+def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, timeout_s: float) -> None:
+    """Repeat a step of the start, which returns its error. Exit at the deadline, which is `timeout_s` after the start."""
+    while error := attempt():
+        if time.monotonic() > deadline:
+            exit_adapter(f"the service was not ready after {timeout_s:g} s: {error}")
+        time.sleep(POLL_S)
 
 
 # Serving the runner.
@@ -260,8 +254,8 @@ class _Output:
         fields = {} if term is None else {"term": term}
         self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
 
-    def report_once_ended(self) -> None:
-        self._send(RUNNER, {"type": "once_ended"})
+    def report_step(self, step: str) -> None:
+        self._send(RUNNER, {"type": "step_done", "step": step})
 
     def close(self) -> None:
         """Wait until all messages so far are written."""
