@@ -25,6 +25,7 @@ answer to `browse` names an item and the units `left` in each stock. With an exp
 
 from collections import Counter
 from collections.abc import Iterator
+from itertools import product
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import count_text, event_evidence, operation_evidence
@@ -34,8 +35,8 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.transactions import Settled
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import Operation
-from chaosctl.analysis.history.stock_levels import had_level, stock_levels
+from chaosctl.analysis.history.records import END_OF_TIME, Operation
+from chaosctl.analysis.history.stock_levels import StockLevel, had_level, stock_levels
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
@@ -269,22 +270,29 @@ class _FinalState:
 
 
 def _find_needless_refusals(recording: Recording) -> Iterator[CheckResult]:
-    """Find orders that were refused although a stock had not sold out of the item by then."""
+    """Find orders that were refused while a stock still had the item."""
     item_by_order = {call.invoked.value["number"]: call.invoked.value["item"] for call in calls_of(recording, "order")}
     refusals = [event for event in events_of(recording, Settled) if event.status == "refused"]
     all_levels = stock_levels(recording)
-    for refusal in refusals:
-        for (stock, item), levels in all_levels.items():
-            if item != item_by_order.get(refusal.order):
-                continue
-            reports = [level.event for level in levels if level.event.time <= refusal.time]
-            if reports and all(report.left > 0 for report in reports):
-                units = count_text(reports[-1].left, "unit")
-                yield violated(
-                    f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
-                    event_evidence(reports[-1], f"had {units}"),
-                    event_evidence(refusal, f"refused order {refusal.order}"),
-                )
+    sold_out_ns = {stock_and_item: _sold_out_ns(levels) for stock_and_item, levels in all_levels.items()}
+    for refusal, (stock, item) in product(refusals, all_levels):
+        if item != item_by_order.get(refusal.order) or sold_out_ns[stock, item] <= refusal.time:
+            continue
+        earlier_reports = [level.event for level in all_levels[stock, item] if level.event.time <= refusal.time]
+        if not earlier_reports:
+            continue
+        last_report = earlier_reports[-1]
+        units = count_text(last_report.left, "unit")
+        yield violated(
+            f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
+            event_evidence(last_report, f"had {units}"),
+            event_evidence(refusal, f"refused order {refusal.order}"),
+        )
+
+
+def _sold_out_ns(levels: list[StockLevel]) -> int:
+    """Return when a stock first had no unit of an item, or END_OF_TIME if it never sold out."""
+    return min((level.event.time for level in levels if level.event.left <= 0), default=END_OF_TIME)
 
 
 # Outdated stock levels.
