@@ -71,7 +71,7 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     """Extra time for a service to become ready."""
 
     def make_launch(
-        self, node: str, incarnation: int, armed: list[ArmedPoint], loss: DiskLoss, finished_steps: list[str]
+        self, node: str, incarnation: int, armed: list[ArmedPoint], loss: DiskLoss, finished_steps: set[str]
     ) -> Launch:
         """Return the runtime's instructions for one incarnation, in which faults wait at the `armed` points."""
         settings = msgspec.structs.replace(
@@ -79,7 +79,7 @@ class LaunchConfig(msgspec.Struct, frozen=True):
             directory=str(data_directory(self.run_folder, node)) if self.run_folder else "",
             database=self.databases.get(node, ""),
             incarnation=incarnation,
-            finished_steps=list(finished_steps),
+            finished_steps=sorted(finished_steps),
             armed=armed,
             lose_tail=loss.last_syncs,
         )

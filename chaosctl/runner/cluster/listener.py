@@ -115,7 +115,7 @@ class NodeListener:
             case ProblemReport():
                 self._journal.event(NodeProblem, node=node, why=report.what)
             case StepReport(step=step):
-                self._members.by_name[node].finished_steps = sorted({*self._members.by_name[node].finished_steps, step})
+                self._members.by_name[node].finished_steps.add(step)
 
     def _on_event(self, node: str, report: EventReport) -> None:
         event = EventRow(

@@ -84,7 +84,7 @@ class Member(msgspec.Struct):
     leads: tuple[int, int] | None = None
     """The term in which it claims to lead, and since when. Only faults use this; checks read the recording."""
     is_init_overdue: bool = False
-    finished_steps: list[str] = msgspec.field(default_factory=list)
+    finished_steps: set[str] = msgspec.field(default_factory=set)
     """The steps of a first start that it has reported as done, so that no later incarnation repeats them."""
     pending_restart: DiskLoss | None = None
     """Set while a restart has to wait, to what the disk then loses."""

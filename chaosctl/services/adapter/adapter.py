@@ -118,7 +118,7 @@ def _wait_for_free_ports(instructions: Instructions) -> None:
 
 
 def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, timeout_s: float) -> None:
-    """Repeat a step of the start, which returns its error. Exit at the deadline, which is `timeout_s` after the start."""
+    """Repeat a step of the start, which returns its error. Exit at the deadline, after `timeout_s` in all."""
     while error := attempt():
         if time.monotonic() > deadline:
             exit_adapter(f"the service was not ready after {timeout_s:g} s: {error}")

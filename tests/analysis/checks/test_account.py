@@ -58,8 +58,6 @@ def parse_request(text: str) -> tuple[str, dict[str, int] | None]:
         ("1:+20>1/120", [[[1, 19]]], "fail"),  # Kept, with another amount.
         ("1:+20>1/120 2:-5?", [[[1, 20]]], "pass"),  # Entry 2 was not acknowledged.
         ("1:+20>1/120 2:-5!abort", [[[1, 20]]], "pass"),
-        ("1:+5>1/105 &2:+5>1/105", [[[1, 5], [2, 5]]], "fail"),  # Both claim the first place.
-        ("1:+20?", [[[1, 20]]], "unknown"),  # No answer to compare.
         ("1:+20>1/120", [], "unknown"),
         ("2:-5?", [[]], "unknown"),
     ],
@@ -117,6 +115,8 @@ def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
         ("1:+20>1/120", [[[1, 20]], [[1, 20], [2, 5]]], "pass"),  # The second was asked later.
         ("1:+20>1/120", [[[1, 20]], [[2, 5], [1, 20]]], "fail"),
         ("1:+20>1/120 2:-5>2/115", [[[1, 20]]], "fail"),  # No place 2.
+        ("1:+5>1/105 &2:+5>1/105", [[[1, 5], [2, 5]]], "fail"),  # Both claim the first place.
+        ("1:+20?", [[[1, 20]]], "unknown"),  # No answer to compare.
         ("1:+20>1/120", [], "unknown"),
     ],
 )

@@ -63,7 +63,7 @@ def test_a_drain_receives_all_that_is_left():
 def test_a_finding_names_the_message_and_not_its_whole_drain():
     invented = parse_queue_history("+1 +2").then("drain", result=[1, 2, 7]).check("total-queue")
     assert "received 7, which no client had sent" in invented.why
-    repeated = parse_queue_history("+1 +2").then("drain", result=[1, 2, 2]).check("single-delivery")
+    repeated = parse_queue_history("+1 +2 +3 -1").then("drain", result=[2, 3, 2]).check("single-delivery")
     assert repeated.why == "2 came out of the queue 2 times."
 
 
