@@ -15,12 +15,9 @@ from itertools import chain
 from random import Random
 from typing import Any, ClassVar
 
-from chaosctl.node.messages import ErrorCode, error_name
+from chaosctl.analysis.checks.data_types.locks import NOT_HOLDER_ERRORS
 from chaosctl.node.pattern import Duration
 from chaosctl.runner.workloads.workload import CONDITION_FAILED, Body, Invocation, Options, Outcome, Refusals, Workload
-
-NOT_HOLDER_ERRORS = {error_name(code) for code in (ErrorCode.PRECONDITION_FAILED, ErrorCode.KEY_DOES_NOT_EXIST)}
-"""The errors of a release which prove that its owner does not hold the lock."""
 
 MAX_UNANSWERED_OWNERS = 300
 """Maximum number of unanswered acquires that `read_back` releases again."""

@@ -90,6 +90,7 @@ def test_fencing_tokens_grow_with_each_owner(text, verdict):
         ("a:0-5", "pass"),  # Still held.
         ("a:0-5 a!20?", "pass"),  # The release is indeterminate.
         ("a:0-5 a!10? a!20-", "fail"),  # The second release shows that the first took effect.
+        ("a:0-15 a!10-", "pass"),  # The release came before the grant.
         ("a:0-5 a!20 b:21-25 b!35", "pass"),  # b released it in the meantime.
         ("a:0-5 a!20 b:38-45", "pass"),  # Both requested it at the same time.
     ],
@@ -97,6 +98,15 @@ def test_fencing_tokens_grow_with_each_owner(text, verdict):
 def test_a_free_lock_must_be_granted(text, verdict):
     run = parse_lock_history(text).call("acquire", 30, 40, REFUSED, value={"owner": "z"}, refused=True)
     assert run.check("free-lock-granted").result == verdict
+
+
+def test_a_release_that_met_a_conflict_leaves_the_lock_with_its_owner():
+    run = parse_lock_history("a:0-5").call("release", 10, 11, "fail:txn-conflict", value={"owner": "a"}, refused=True)
+    run.call("acquire", 20, 21, REFUSED, value={"owner": "z"}, refused=True)
+    assert run.check("free-lock-granted").result == "pass"
+    add_release(run, "a!30")
+    add_acquire(run, "b:40-45")
+    assert run.check("mutual-exclusion").result == "pass"
 
 
 def test_a_request_without_an_answer_may_hold_the_lock_for_ever():

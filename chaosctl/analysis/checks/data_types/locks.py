@@ -24,7 +24,11 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
+from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.support.units import NS_PER_S
+
+NOT_HOLDER_ERRORS = {error_name(code) for code in (ErrorCode.PRECONDITION_FAILED, ErrorCode.KEY_DOES_NOT_EXIST)}
+"""The errors of a release which prove that its owner does not hold the lock."""
 
 
 class MutualExclusion:
@@ -131,11 +135,11 @@ def _lease_ns(recording: Recording) -> int:
 def _first_releases(recording: Recording) -> dict[str, Call]:
     """Return each owner's first release that may have reached the lock.
 
-    A release that failed because the service was unavailable did not reach it. One that the service refused did.
+    A release that met an unavailable service or a conflict did not reach it. One that found no such holder did.
     """
     releases: dict[str, Call] = {}
     for call in calls_of(recording, "release"):
-        if call.outcome != "fail" or call.last.refused:
+        if call.outcome != "fail" or _says_owner_is_gone(call):
             releases.setdefault(_owner(call), call)
     return releases
 
@@ -176,10 +180,10 @@ def _find_forgotten_holder(grants: list[Call], releases: dict[str, Call], lease_
 def _refusals_of_free_lock(recording: Recording) -> Iterator[Call]:
     """Yield the refused acquires that no other acquire stood in the way of.
 
-    A granted acquire is in the way until its release is answered: a refused release also says that its owner is gone.
-    Any other is in the way while it is open, because two simultaneous requests may both be refused.
+    A granted acquire is in the way until the answer to a release says that its owner is gone. Any other is in the way
+    while it is open, because two simultaneous requests may both be refused.
     """
-    released_ns = {_owner(call): call.last.time for call in calls_of(recording, "release") if call.is_answered}
+    releases = {_owner(call): call for call in calls_of(recording, "release") if _says_owner_is_gone(call)}
     acquires = calls_of(recording, "acquire")
     busy_until_ns = -1  # Before the first request.
     for call, next_call in zip_longest(acquires, acquires[1:]):
@@ -187,8 +191,15 @@ def _refusals_of_free_lock(recording: Recording) -> Iterator[Call]:
         overlaps_next = next_call is not None and next_call.invoked.time <= call.last.time
         if call.last.refused and busy_until_ns < call.invoked.time and not overlaps_next:
             yield call
-        end_ns = released_ns.get(_owner(call), END_OF_TIME) if call.outcome == "ok" else call.ended_ns
+        end_ns = call.ended_ns
+        if call.outcome == "ok":
+            release = releases.get(_owner(call))
+            end_ns = release.last.time if release and release.invoked.time >= call.last.time else END_OF_TIME
         busy_until_ns = max(busy_until_ns, end_ns)
+
+
+def _says_owner_is_gone(release: Call) -> bool:
+    return release.outcome == "ok" or (release.last.refused and release.error in NOT_HOLDER_ERRORS)
 
 
 # Fencing tokens.
