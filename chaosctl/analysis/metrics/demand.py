@@ -27,6 +27,7 @@ from chaosctl.analysis.history.calls import Call, workload_calls
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.support.units import to_ns
 
 SLOW_FACTOR = 4
 """An answer is slow if it takes this many times the median latency of its kind of operation without faults."""
@@ -91,6 +92,7 @@ class Demand:
     """The samples of one run. Use `demand_of`, which builds them once."""
 
     def __init__(self, recording: Recording) -> None:
+        self.timeout_ns = to_ns(recording.info.timeout)
         self.phases = Phases.of(recording)
         self.has_rate = not recording.info.is_closed_loop
         """Whether clients send at a fixed rate. Otherwise each sends its next operation when it has an answer."""

@@ -32,7 +32,7 @@ class LongestUnavailability:
     An operation is unserved if it got no answer in time, or only after its fault. Idle time after the series does not
     count. A node that is down while others answer lowers `availability`, but is no outage of the system. Set `side` to
     a node's name for that node alone. An outage that continues in the grace period counts in full. If one
-    has not ended when the run does, the time is a lower bound (`at_least`).
+    has lasted for a timeout and has not ended when the run does, the time is a lower bound (`at_least`).
     """
 
     unit: ClassVar[str] = "s"
@@ -150,13 +150,17 @@ def _outages_among(calls: Sequence[Call], f: str, demand: Demand) -> list[Outage
     outages = []
     for gap, waits in sorted(waits_by_gap.items()):
         is_last_gap = gap == len(answers_ns)
+        start_ns = max(edges_ns[gap], min(wait.since_ns for wait in waits))
+        end_ns = min(edges_ns[gap + 1], max(wait.until_ns for wait in waits))
+        # Neither a stray failure of the last operation, nor one after which clients stopped asking, is an open outage.
+        is_lasting = end_ns - start_ns >= demand.timeout_ns and end_ns >= demand.phases.duration_ns - demand.timeout_ns
         outage = Outage(
-            start_ns=max(edges_ns[gap], min(wait.since_ns for wait in waits)),
-            end_ns=min(edges_ns[gap + 1], max(wait.until_ns for wait in waits)),
+            start_ns=start_ns,
+            end_ns=end_ns,
             next_answer_ns=None if is_last_gap else answers_ns[gap],
             f=f,
             only_call=waits[0].call if len(waits) == 1 else None,
-            is_open=is_last_gap,
+            is_open=is_last_gap and is_lasting,
         )
         if outage.start_ns < outage.end_ns:
             outages.append(outage)

@@ -188,7 +188,8 @@ def test_idle_time_after_an_outage_does_not_count():
     [
         pytest.param(lambda ms: 1000 <= ms < 9000, "pass", id="ends"),
         pytest.param(lambda ms: ms >= 1000, "unknown", id="never-ends"),
-        pytest.param(lambda ms: 1000 <= ms < 5000 or ms >= 9000, "unknown", id="a-shorter-one-never-ends"),
+        pytest.param(lambda ms: 1000 <= ms < 5000 or ms >= 8000, "unknown", id="a-shorter-one-never-ends"),
+        pytest.param(lambda ms: 1000 <= ms < 5000 or ms >= 9900, "pass", id="only-the-last-operation-fails"),
     ],
 )
 def test_an_outage_that_never_ends_meets_no_maximum(fails, verdict):
@@ -197,6 +198,12 @@ def test_an_outage_that_never_ends_meets_no_maximum(fails, verdict):
     in_fault = Threshold(metric="longest-unavailability", phase="faults", max=60)  # This phase is over, so it is exact.
     results = judge_thresholds([whole_run, in_fault], run.metrics(), run.recording)
     assert [threshold.result for threshold in results] == [verdict, "pass"]
+
+
+def test_an_operation_that_no_client_asks_for_again_has_no_open_outage():
+    run = call_every_100_ms(RunBuilder().fault(1000, 2000)).call(1500, 2000, UNAVAILABLE, f="write")
+    (result,) = judge_thresholds([Threshold(metric="longest-unavailability", max=5)], run.metrics(), run.recording)
+    assert result.result == "pass"
 
 
 def test_late_answers_do_not_end_an_outage():
