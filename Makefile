@@ -8,7 +8,8 @@ AT_ONCE := 5
 # The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
 PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --no-loadscope-reorder --timeout 300
 # Simulations use every core, so the tests in real time run after them, with a worker for each lane (tests/conftest.py).
-CONFORMANCE := CHAOSCTL_CONFORMANCE=1 $(BIN)/pytest --dist loadgroup --timeout 900
+# The planted applications and the examples start `python3`, which must have the drivers.
+CONFORMANCE := PATH="$(CURDIR)/$(BIN):$$PATH" CHAOSCTL_CONFORMANCE=1 $(BIN)/pytest --dist loadgroup --timeout 900
 REAL_TIME_AT_ONCE := 6
 # CI overrides this to include the `thorough` tests.
 TESTS := not thorough and not conformance

@@ -78,7 +78,7 @@ def test_list_of_equivalent_mutants_is_up_to_date(all_mutants):
 
 @pytest.mark.conformance
 def test_vote_that_is_not_on_disk_is_noticed(all_mutants):
-    description = "raft.Voter.on_request_vote: await self.sync_vote() -> pass"
+    description = "raft_election.Voter.on_request_vote: await self.sync_vote() -> pass"
     (mutant,) = (mutant for mutant in all_mutants if mutant.description == description)
     assert first_detection(MutationJob(mutant, seeds=40, schedules=0))
 
