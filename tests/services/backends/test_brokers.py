@@ -39,7 +39,7 @@ def test_a_dead_letter_does_not_count_as_lost(on_processes):
 
     run = on_processes("message-transaction/order-unpaid", overrides=overrides)
 
-    assert run.as_expected, run.why
+    assert run.as_expected or run.finished.verdict.why_cites_disturbance, run.why  # A threshold is unknown then.
     assert run.events("dead_lettered")
     assert run.finished.verdict.checks["acknowledged-messages"].result == "unknown"
 
