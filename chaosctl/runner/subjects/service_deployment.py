@@ -55,7 +55,7 @@ class ServiceDeployment(Deployment):
         await self._carrier.carry(Run(self.router.network, runtime, runtime.root_pids, report, self.router.labeller))
 
     async def start(self) -> None:
-        """Then sync the disks that can lose power: a power cut must not undo the setup, on any replica."""
+        """Start all nodes, then sync their disks, so that a power cut cannot undo the setup on any replica."""
         await super().start()
         members = self.parts.members
         for folder in filter(can_lose_power, map(members.data_directory, members.names)):

@@ -60,7 +60,7 @@ def install_services(
 
 
 def results_folders_around(run_folder: Path) -> list[Path]:
-    """Return the folders of the experiments beside a run. RESULTS itself may hold sources too, as with `--results .`.
+    """Return the result folders of this and other experiments. Not RESULTS itself, which may also hold sources.
 
     A run is in RESULTS/EXPERIMENT/, beside the link to the latest one. If it belongs to a comparison or to another
     run, its RESULTS is inside that one's folder, which has such a link beside it too.
