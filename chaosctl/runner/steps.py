@@ -48,12 +48,6 @@ MAX_WARM_UP_NS = 5 * NS_PER_S
 CALM_NS = 3 * NS_PER_S
 """The default plan first watches an application without faults, because an overload takes time to build up."""
 
-MAX_OVERTIME_NS = 20 * NS_PER_S
-"""Once recoveries have taken this long in total, the default plan skips faults, so that it ends in about a minute.
-
-It keeps its last faults, which crash all nodes. An application skips none, because each fault tests another service.
-"""
-
 
 class Steps(msgspec.Struct):
     """The `Driver` of a `stepwise` experiment."""
@@ -74,18 +68,13 @@ class Steps(msgspec.Struct):
         experiment = self.experiment
         names = fault_names(experiment.faults)
         is_default_plan = self._recognize_default_plan(names)
-        may_skip_faults = is_default_plan and not experiment.is_application
 
         planned_ns = 0  # Run time without the recoveries, which is what `at` refers to.
         for index, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
-            overtime_ns = self.clock.now_ns() - planned_ns
             start_ns = to_ns(fault.at.draw(self.recovery.random)) if fault.at else 0
             gap_ns = max(0, start_ns - planned_ns)
             length = fault.length()
             planned_ns += gap_ns + (to_ns(length.high) if length else 0)
-            if may_skip_faults and overtime_ns > MAX_OVERTIME_NS and fault.target != "all":
-                self._record_not_tried(name, "earlier recoveries took too long")
-                continue
 
             step = self._replace_useless_power_cut(name, fault.model_copy(update={"name": name, "at": None}))
             await self._race_then_wait(gap_ns)
