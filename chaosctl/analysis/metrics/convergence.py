@@ -41,8 +41,12 @@ class ConvergenceTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time per phase; nothing if no write could be observed."""
-        write_lags = _write_lags(observed.recording)
-        lags = [*write_lags, *_transfer_lags(observed), *_order_lags(observed), *_repair_lags(observed)]
+        lags = [
+            *_write_lags(observed.recording),
+            *_transfer_lags(observed),
+            *_order_lags(observed),
+            *_repair_lags(observed),
+        ]
         if not lags:
             return []
 
@@ -54,11 +58,8 @@ class ConvergenceTime:
                 continue
             value = longest_duration(parts, phase=phase)
             longest_s = value.value or 0
-            # The true time may be longer if a read could have hidden a longer lag, or if a write never arrived.
-            may_hide_longer = any(part.seconds > longest_s for part in _clip_to_phase(phase, hidden_lags, observed))
-            never_converged = any(part.is_open for part in _clip_to_phase(phase, write_lags, observed))
-            if may_hide_longer or never_converged:
-                value.mark_as_lower_bound()
+            if any(part.seconds > longest_s for part in _clip_to_phase(phase, hidden_lags, observed)):
+                value.mark_as_lower_bound()  # A read may have hidden a longer lag.
             values.append(value)
         return values
 

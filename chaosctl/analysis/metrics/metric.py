@@ -136,13 +136,12 @@ def longest_duration(
 ) -> MeasuredValue:
     """Return the length of the longest interval in seconds. There must be at least one.
 
-    If that interval is open, its true length is unknown, and the value is marked as a lower bound. `phase`, `node` and
-    `extra` only label the value. They do not select intervals.
+    An open interval may outlast all others, however short it is so far. The value is then marked as a lower bound.
+    `phase`, `node` and `extra` only label the value. They do not select intervals.
     """
-    # If an open and a closed interval are equally long, the open one wins, because it may have lasted longer.
-    longest = max(intervals, key=lambda interval: (interval.seconds, interval.is_open))
-    value = MeasuredValue(longest.seconds, samples=len(intervals), phase=phase, node=node, extra=extra)
-    if longest.is_open:
+    longest_s = max(interval.seconds for interval in intervals)
+    value = MeasuredValue(longest_s, samples=len(intervals), phase=phase, node=node, extra=extra)
+    if any(interval.is_open for interval in intervals):
         value.mark_as_lower_bound()
     return value
 

@@ -25,6 +25,12 @@ def test_unfinished_takeover_is_a_lower_bound():
     assert (metric.value, metric.is_lower_bound) == (pytest.approx((END_MS - CRASH_MS) / 1000), True)
 
 
+def test_unfinished_takeover_may_outlast_a_longer_one_that_finished():
+    run = with_crash(with_leaders(Election(1900, "n2", term=2)), at_ms=1000, node="n1", until_ms=1500)
+    metric = with_crash(run, at_ms=END_MS - 100, node="n2", until_ms=END_MS).metric("takeover-time")
+    assert (metric.value, metric.is_lower_bound) == (pytest.approx(0.9), True)
+
+
 def test_no_takeover_if_the_leader_outlasts_its_pause():
     assert with_leaders().fault(1000, 1050, "pause", targets=["n1"]).metric("takeover-time") is None
 

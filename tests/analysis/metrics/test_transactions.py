@@ -96,6 +96,14 @@ def test_unresolved_doubt_lasts_at_least_to_the_end():
     assert (metric.value, metric.is_lower_bound) == (9.0, True)
 
 
+def test_unresolved_doubt_may_outlast_a_longer_one_that_was_resolved():
+    run = participant_run(
+        (0, "n1", "prepared", "a"), (500, "n1", "committed", "a"), (END_MS - 10, "n1", "prepared", "b")
+    )
+    metric = run.metric("in-doubt-time")
+    assert (metric.value, metric.is_lower_bound) == (0.5, True)
+
+
 def test_abort_rate_counts_each_transaction_once():
     run = RunBuilder()
     for at_ms, gid, decision in ((10, "a", "commit"), (20, "b", "abort"), (30, "a", "commit"), (40, "c", "commit")):
