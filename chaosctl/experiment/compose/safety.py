@@ -1,6 +1,8 @@
 """Finds the settings with which a container could touch real data on this machine. chaosctl does not start those."""
 
+import os
 import re
+import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -54,4 +56,12 @@ def _has_sockets(mount: Mount) -> bool:
     if is_in_run or Path("/run").is_relative_to(source) or source.suffix == ".sock" or source.is_socket():
         return True
     # A writable folder is copied, without its sockets.
-    return not mount.is_writable and source.is_dir() and any(path.is_socket() for path in source.iterdir())
+    return not mount.is_writable and any(stat.S_ISSOCK(mode) for mode in _modes_below(source))
+
+
+def _modes_below(folder: Path) -> Iterator[int]:
+    """Yield the mode of each file in a tree. Links are not followed, because in a container they lead elsewhere."""
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            with suppress(OSError):  # It may be gone by now.
+                yield os.lstat(f"{parent}/{name}").st_mode

@@ -104,8 +104,8 @@ def test_the_file_can_overrule_each_guess():
 
 
 def test_what_could_touch_real_data_is_refused_all_at_once():
-    os.makedirs("sockets")
-    os.mknod("sockets/.s.PGSQL.5432", stat.S_IFSOCK)
+    os.makedirs("sockets/postgresql")
+    os.mknod("sockets/postgresql/.s.PGSQL.5432", stat.S_IFSOCK)
     services = {
         "report": {"image": "own", "volumes": ["./sockets:/tmp:ro"]},
         "proxy": {"image": "own", "volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"]},
