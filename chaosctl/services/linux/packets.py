@@ -9,6 +9,7 @@ The runner's `Network` holds the effects, and passes each change on through `add
 
 import subprocess
 from collections.abc import Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from itertools import permutations
 from multiprocessing import Pipe
@@ -77,10 +78,12 @@ class PacketNetwork(Carrier):
                 start_new_session=True,  # Ctrl-C is for the runner. The switch exits when the pipe closes.
             )
 
-        reply = self._request(self._setup)
-        if isinstance(reply, SetupFailed):
-            self.__exit__()
-            raise RunError(f"cannot make a network for each node: {reply.reason}")
+        with ExitStack() as on_error:
+            on_error.push(self)
+            reply = self._request(self._setup)
+            if isinstance(reply, SetupFailed):
+                raise RunError(f"cannot make a network for each node: {reply.reason}")
+            on_error.pop_all()
         self.namespaces = reply.namespaces
         return self
 

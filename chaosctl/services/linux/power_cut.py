@@ -42,6 +42,8 @@ SYNCED_COPY = "synced"
 
 POLL_S = 0.01
 
+FUSE_MOUNT_TIMEOUT_S = 60
+
 MAX_STDERR_CHARS = 300
 
 
@@ -178,7 +180,11 @@ def _fuse_disk(folder: Path) -> Iterator[None]:
         stderr=subprocess.PIPE,
         start_new_session=True,
     ) as process:
+        deadline = time.monotonic() + FUSE_MOUNT_TIMEOUT_S
         while not folder.is_mount():
+            if time.monotonic() > deadline:
+                process.kill()
+                raise MissingRequirement(f"a power cut needs root, or FUSE, which hung for {FUSE_MOUNT_TIMEOUT_S} s.")
             if process.poll() is not None:
                 stderr = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
                 raise MissingRequirement(
