@@ -252,3 +252,33 @@ def test_a_service_that_ignores_sigterm_serves_until_it_is_killed(run_example, t
     well_after_sigterm_ns = kill_after_ns / 10
     assert killed.time >= kill_after_ns
     assert any(row.type == "ok" and well_after_sigterm_ns < row.time < killed.time for row in recording.operations)
+
+
+INSTALLED_STORE = """
+import http.server, pathlib, sys
+settings, log = pathlib.Path(sys.argv[2], "settings"), open(sys.argv[3], "a", buffering=1)
+print("start with", settings.read_text() if settings.exists() else "nothing", file=log)
+def install(request):
+    settings.write_text("settings")  # Without a sync.
+    print("setup", file=log)
+    request.do_GET()
+http.server.BaseHTTPRequestHandler.do_POST = install
+"""
+
+
+@pytest.mark.conformance
+def test_the_setup_runs_once_and_outlasts_a_power_cut(tmp_path):
+    log = tmp_path / "log"
+    (tmp_path / "store.py").write_text(INSTALLED_STORE + WRAPPING_STORE)
+    (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
+    overrides = [
+        f'system.service.start=["python3", "store.py", "{{port:80}}", "{{data}}", "{log}"]',
+        'system.service.setup=[{ post = "/install" }]',
+        'faults=[{ kind = "crash", target = "n1", at = "10ms", restart_after = "10ms", disk = "lose-unsynced" }]',
+    ]
+    # A run that mounts disks needs a process of its own.
+    command = [sys.executable, "-m", "chaosctl", "run", "store.toml", *(f"--set={text}" for text in overrides)]
+    process = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    if "a power cut needs" in process.stderr:
+        pytest.skip(process.stderr)
+    assert log.read_text().splitlines() == ["start with nothing", "setup", "start with settings"]

@@ -65,15 +65,21 @@ class ServiceDeployment(Deployment):
         await self._carrier.prepare_start(ready_nodes)
 
     async def start_group(self, nodes: list[str]) -> None:
-        """Begin with the node that runs the `once` programs. Wait for containers that rely on their `restart`."""
+        """Start the node that runs the `once` programs, and the others when those have finished."""
+        members = self.parts.members
+        if (first := once_node(self.parts.experiment.system)) and first in nodes:
+            members.start(first)
+            member = members.by_name[first]
+            await self.parts.clock.wait_while(
+                lambda: "once" not in member.finished_steps and not members.start_failures
+            )
+            nodes = [] if members.start_failures else [node for node in nodes if node != first]
+        await self._start_with_restarts(nodes)
+
+    async def _start_with_restarts(self, nodes: list[str]) -> None:
+        """Start nodes. A container that relies on its `restart` may fail again and again until its `start_timeout`."""
         clock = self.parts.clock
         failed = self.parts.members.start_failures
-        if (first := once_node(self.parts.experiment.system)) and first in nodes:
-            self.parts.members.start(first)
-            member = self.parts.members.by_name[first]
-            await clock.wait_while(lambda: "once" not in member.finished_steps and not failed)
-            nodes = [] if failed else [node for node in nodes if node != first]
-
         deadlines_ns = {
             node: clock.now_ns() + to_ns(service.start_timeout)
             for name, service in self.parts.experiment.system.services.items()
