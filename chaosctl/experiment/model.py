@@ -20,7 +20,7 @@ from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Self
 
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
-from chaosctl.experiment.system_text import APPLICATION_TEXT, service_text, system_text
+from chaosctl.experiment.system_text import program_text, system_name, system_text
 from chaosctl.experiment.values import Duration, DurationRange, OptionalShare, Range, Share, duration_text
 from chaosctl.support.user_code import UserCode, is_user_file
 
@@ -283,7 +283,11 @@ class ServiceTable(Table):
     @property
     def subject(self) -> str:
         """The service in a few words."""
-        return service_text(self.start, self.endpoints, self.kind)
+        if self.kind:
+            return system_name(self.kind)
+        if self.start:
+            return f"your service {program_text(self.start)}"
+        return f"your service at {', '.join(self.endpoints or ())}"
 
     @property
     def serves_http(self) -> bool:
@@ -355,7 +359,7 @@ class SystemTable(TableWithOptions):
     def subject(self) -> str:
         """What is tested, in a few words: the pattern, or the user's program."""
         if self.has_named_programs:
-            return APPLICATION_TEXT
+            return "your application"
         if service := next(iter(self.services.values()), None):
             return service.subject
         return self.pattern or f"your node {' '.join(self.command or ())}".strip()

@@ -9,7 +9,7 @@ A service is a role too: `[system.services.api]` with `replicas = 2` is the role
 from typing import NamedTuple
 
 from chaosctl.experiment.model import Experiment, ServiceNames, SystemTable
-from chaosctl.experiment.services.short_form import has_named_programs, is_short_form, written_path
+from chaosctl.experiment.services.short_form import is_short_form, written_path
 from chaosctl.node.pattern import Pattern
 
 NodesByRole = dict[str, tuple[str, ...]]
@@ -44,7 +44,7 @@ def with_service_names(experiment: Experiment) -> Experiment:
         own_nodes=own_nodes if is_named else {},
         roles=tuple(own_nodes) if is_named or experiment.has_own_requests else (),
         paths={name: written_path(services, name) for name in services},
-        has_named_programs=has_named_programs({name: table.kind for name, table in services.items()}),
+        has_named_programs=len(services) > 1 or (is_named and any(not table.kind for table in services.values())),
     )
     return experiment.model_copy(update={"system": experiment.system.with_names(names)})
 

@@ -6,8 +6,6 @@ from collections.abc import Mapping, Sequence
 
 from chaosctl.experiment.values import toml_text
 
-APPLICATION_TEXT = "your application"
-
 
 def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:
     """Describe a system with its options and its size: "paxos (backoff 20ms), 5 nodes"."""
@@ -19,15 +17,6 @@ def system_text(system: str, broken: str | None, options: Mapping[str, object], 
         system += f" ({', '.join(settings)})"
     noun = "node" if nodes == 1 else "nodes"
     return f"{system}, {nodes} {noun}"
-
-
-def service_text(start: Sequence[str] | None, endpoints: Sequence[str] | None, kind: str | None) -> str:
-    """Describe a service by its `kind`, or else by its program, or else by its endpoints."""
-    if kind:
-        return system_name(kind)
-    if start:
-        return f"your service {program_text(start)}"
-    return f"your service at {', '.join(endpoints or ())}"
 
 
 def program_text(command: Sequence[str]) -> str:

@@ -193,13 +193,13 @@ def _system_text(run: StoredRun) -> str:
     """Name the system under test with its options and size. A known server also gets its version."""
     info = run.recording.info
     system = run.experiment.system
-    subject = info.pattern or system.subject_text
+    subject = info.subject
     options = system.options
-    if (service := system.single_service) and service.kind:
+    if server := system.tested_server:
         versions = run.metadata.get("versions")
         version = versions.get("system", "") if isinstance(versions, dict) else ""
         subject = f"{subject} {version}".rstrip()
-        options = service.options
+        options = server.options
     return system_text(subject, system.broken, options, len(info.nodes))
 
 

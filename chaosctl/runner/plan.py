@@ -93,6 +93,7 @@ class Plan:
             experiment=experiment.name,
             nodes=subject.nodes,
             members=subject.nodes,
+            subject=experiment.system.subject,
             pattern="",
             placement=subject.placement,
             options=dict(experiment.system.options),

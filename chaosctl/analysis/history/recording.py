@@ -84,6 +84,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """End of the grace period."""
 
     # The nodes.
+    subject: str = ""
+    """What is tested, in a few words for reports; empty for an imported history."""
     tolerates_exits: bool = False
     """Whether a node may exit on its own. chaosctl then restarts it."""
     server_nodes: tuple[str, ...] = ()

@@ -4,7 +4,7 @@ Loading expands it, so later code knows only `system.services`. The user should 
 keys as the file has them, and a saved experiment has the short form again.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 
 from chaosctl.experiment.model import SINGLE_SERVICE_NAME
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -44,12 +44,6 @@ def is_short_form(services: Collection[str]) -> bool:
 def written_path(services: Collection[str], name: str) -> tuple[str, ...]:
     """Return where a file with these services has the table of one."""
     return _SHORT_PATH if is_short_form(services) else ("system", "services", name)
-
-
-def has_named_programs(kind_by_service: Mapping[str, str | None]) -> bool:
-    """Return whether these services are an application: several, or a program with a name of its own."""
-    has_program = not all(kind_by_service.values())
-    return len(kind_by_service) > 1 or (has_program and not is_short_form(kind_by_service))
 
 
 def service_tables(system: TomlTable) -> dict[str, TomlTable]:

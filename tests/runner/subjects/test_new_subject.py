@@ -4,8 +4,10 @@ import json
 import sys
 
 import pytest
+from typer.testing import CliRunner
 
 from chaosctl import BadInput
+from chaosctl.cli.app import app
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import SystemTable
 from chaosctl.experiment.validation.scope import Scope
@@ -35,6 +37,10 @@ for line in sys.stdin:
 
 class SnippetTable(SystemTable):
     snippet: str
+
+    @property
+    def subject(self):
+        return "a snippet"
 
 
 class SnippetScope(Scope):
@@ -78,3 +84,4 @@ def test_a_new_kind_of_subject_runs_with_its_own_program_defaults_and_preflight(
     assert run.recording.info.grace == 0.125
     assert (answers[0].time, answers[0].value) == (0, "preflight")
     assert answers[-1].time > 0
+    assert "a snippet, 1 node" in CliRunner().invoke(app, ["report", str(run.folder)]).output

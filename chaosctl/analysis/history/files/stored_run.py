@@ -36,8 +36,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetr
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
-from chaosctl.experiment.services.short_form import expand_short_form, has_named_programs
-from chaosctl.experiment.system_text import APPLICATION_TEXT, service_text
+from chaosctl.experiment.services.short_form import expand_short_form
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.node.messages import RUNNER
 from chaosctl.support import progress
@@ -53,8 +52,6 @@ T = TypeVar("T")
 class StoredService(msgspec.Struct):
     """One table in `[system.services]` of a stored experiment."""
 
-    start: list[str] = []
-    endpoints: list[str] = []
     kind: str = ""
     options: dict[str, Any] = {}
 
@@ -64,24 +61,14 @@ class StoredSystem(msgspec.Struct):
 
     broken: str = ""
     """The name of the deliberate bug, if the system is a broken variant of a built-in protocol."""
-    command: list[str] = []
     services: dict[str, StoredService] = {}
     options: dict[str, Any] = {}
 
     @property
-    def single_service(self) -> StoredService | None:
-        """The service that is tested alone, and not as a part of an application."""
-        kinds = {name: service.kind for name, service in self.services.items()}
-        return None if has_named_programs(kinds) else next(iter(self.services.values()), None)
-
-    @property
-    def subject_text(self) -> str:
-        """The user's program, in a few words."""
-        if service := self.single_service:
-            return service_text(service.start, service.endpoints, service.kind)
-        if self.services:
-            return APPLICATION_TEXT
-        return f"your node {' '.join(self.command)}".strip()
+    def tested_server(self) -> StoredService | None:
+        """The service with a `kind` if it is the only one."""
+        servers = [service for service in self.services.values() if service.kind]
+        return servers[0] if len(servers) == len(self.services) == 1 else None
 
 
 class StoredExpect(msgspec.Struct):
