@@ -44,7 +44,9 @@ def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> UserCode:
     data["code_folder"] = str(folder)
 
     for path, name in _files_at(data, SYSTEM_KEYS).items():
-        files[path] = _absolute_system_file(folder, name)
+        # The process beside each node loads this file, and has no `code_folder`.
+        file = folder / name if os.path.isfile(folder / name) else Path(name)
+        files[path] = str(file.absolute())
         _system, _services, service, _kind = path
         data["system"]["services"][service]["kind"] = files[path]
 
@@ -83,12 +85,6 @@ def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnosti
         checks=(*catalogue.checks, *checks),
         dimensions_by_metric=lambda: dimensions,
     )
-
-
-def _absolute_system_file(folder: Path, name: str) -> str:
-    """Return the absolute path of a system's file. The process beside each node loads it, and has no `code_folder`."""
-    file = folder / name if os.path.isfile(folder / name) else Path(name)
-    return str(file.absolute())
 
 
 def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:

@@ -100,7 +100,8 @@ class EventReporter:
             self._transmit(line)
             return
 
-        key = event_key(self._incarnation, self._event_count)
+        # Padded with zeros, so that the keys sort in the order of the events.
+        key = f"{EVENT_PREFIX}{self._incarnation:06}/{self._event_count:09}"
         buffer = _current_buffer.get()
         if held is not None:
             held.append(HeldEvent(key, line))
@@ -185,8 +186,3 @@ class Outbox:
     def _send(self, key: str, line: bytes) -> None:
         self._transmit(line)
         self._sent_keys.append(key)
-
-
-def event_key(incarnation: int, event_number: int) -> str:
-    """Return the store key of an event. It is padded with zeros, so that the keys sort in the order of the events."""
-    return f"{EVENT_PREFIX}{incarnation:06}/{event_number:09}"

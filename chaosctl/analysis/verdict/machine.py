@@ -51,7 +51,9 @@ Delay = tuple[float, float]
 
 def time_lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: float = 0) -> int:
     """Return how much of an interval was disturbed by delays that were longer than a timeout and `min_delay_ns`."""
-    return lost_to_delays_ns(_long_delays(recording), start_ns, end_ns, min_delay_ns)
+    events = [event for event in events_of(recording, MachineBusy) if event.timeout_key != SCRIPT_ORDER_KEY]
+    delays = [delay for event in events for delay in event.delays]
+    return lost_to_delays_ns(delays, start_ns, end_ns, min_delay_ns)
 
 
 def lost_to_delays_ns(delays: Iterable[Delay], start_ns: int, end_ns: int, min_delay_ns: float) -> int:
@@ -61,12 +63,6 @@ def lost_to_delays_ns(delays: Iterable[Delay], start_ns: int, end_ns: int, min_d
         overlap_ns = min(disturbed_until_ns, end_ns) - max(disturbed_from_ns, start_ns)
         total_ns += max(0, overlap_ns)
     return total_ns
-
-
-def _long_delays(recording: Recording) -> list[Delay]:
-    """Return the start and length of each delay that was longer than a timeout."""
-    events = [event for event in events_of(recording, MachineBusy) if event.timeout_key != SCRIPT_ORDER_KEY]
-    return [delay for event in events for delay in event.delays]
 
 
 def _disturbed_spans(delays: Iterable[Delay], min_delay_ns: float) -> list[Span]:

@@ -169,7 +169,7 @@ class Kafka(Workload):
                 key, _message = invocation.value
                 _advance_offsets(self._highest_known, {key: outcome.value})
             case "poll":
-                highest = {key: _highest_offset(log) for key, log in outcome.value.items() if log}
+                highest = {key: max(offset for offset, _message in log) for key, log in outcome.value.items() if log}
                 _advance_offsets(self._highest_known, highest)
                 _advance_offsets(self._highest_polled, highest)
                 self._update_uncommitted(highest)
@@ -273,11 +273,6 @@ class Kafka(Workload):
 def _parse_log(log: Log | None) -> Log:
     """Validate the offsets of a polled log. Accept null, which is how a program in Go encodes an empty list."""
     return [[require_int(offset), message] for offset, message in log or ()]
-
-
-def _highest_offset(log: Log) -> int:
-    offsets: list[int] = [offset for offset, _message in log]
-    return max(offsets)
 
 
 def _advance_offsets(known: Offsets, seen: Offsets) -> None:

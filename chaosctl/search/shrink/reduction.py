@@ -94,7 +94,9 @@ class Reduction:
             if isinstance(_value_at(self.smallest, path), list):
                 self._remove_chunks(path)
         for path in KEYS_TO_RESET:
-            self._restore_default(path)
+            table = _value_at(self.smallest, path[:-1])
+            field = type(table).model_fields[path[-1]]
+            self._try_value(path, field.get_default())
 
     def shorten(self) -> None:
         """Lower only the duration."""
@@ -114,11 +116,6 @@ class Reduction:
         if self._fails(smaller):
             self.lowered["workload.rate"] = ValueChange(_value_text(self.smallest.workload.rate), "a script")
             self.smallest = smaller
-
-    def _restore_default(self, path: KeyPath) -> None:
-        table = _value_at(self.smallest, path[:-1])
-        field = type(table).model_fields[path[-1]]
-        self._try_value(path, field.get_default())
 
     def _repeat_less(self, fault: KeyPath) -> None:
         """Make a fault happen once or less often, and at an earlier occurrence of its trigger."""
