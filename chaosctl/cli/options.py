@@ -8,12 +8,13 @@ import typer
 from chaosctl.support.errors import BadInput
 
 
-def parse_seconds(option: str, text: str) -> float:
-    """Parse the value of an option, such as "60s". Raises BadInput that names the option."""
+def parse_seconds(option: str, text: str, default_unit: str = "") -> float:
+    """Parse the value of an option, such as "60s". With a `default_unit`, it may be a bare number. Raises BadInput."""
     from chaosctl.experiment.values import parse_duration  # noqa: PLC0415 - `--help` needs no pydantic.
 
+    has_unit = text.strip()[-1:].isalpha()
     try:
-        return parse_duration(text)
+        return parse_duration(text if has_unit else text.strip() + default_unit)
     except ValueError as error:
         raise BadInput(f"{option}: {error}") from error
 

@@ -17,14 +17,12 @@ from typing import TypeVar
 import msgspec
 import typer
 
+from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
 from chaosctl.reports.symbols import Symbols, symbols_for
 
 Document = TypeVar("Document", bound=Mapping[str, object])
 
 MIN_COLUMNS = 60
-
-SCHEMA_VERSION = 1
-"""Incremented when a key is removed or changes its meaning, but not when one is added."""
 
 
 def print_json(document: Mapping[str, object]) -> None:

@@ -11,12 +11,12 @@ from typing import Annotated, Any
 
 import typer
 
-from chaosctl.cli.options import Results
+from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.report import print_run
 from chaosctl.cli.run import recorded_command
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
-from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text, parse_seconds
+from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text
 from chaosctl.experiment.services.defaults import CAS_SHARE
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
@@ -106,16 +106,16 @@ def try_node(
         workload=workload,
         command=[*_program_words(bin_), *(arguments or [])],
         nodes=names,
-        time_limit_s=parse_seconds("--time-limit", time_limit),
+        time_limit_s=parse_seconds("--time-limit", time_limit, "s"),
         rate=rate,
-        latency_s=parse_seconds("--latency", latency, default_unit="ms"),
+        latency_s=parse_seconds("--latency", latency, "ms"),
         distribution=latency_dist,
         nemeses=_split_commas(nemesis),
-        nemesis_interval_s=parse_seconds("--nemesis-interval", nemesis_interval) if nemesis_interval else None,
+        nemesis_interval_s=parse_seconds("--nemesis-interval", nemesis_interval, "s") if nemesis_interval else None,
         clients=_client_count(concurrency, len(names)),
         availability=availability,
-        settle_s=parse_seconds("--settle", settle) if settle else None,
-        recovery_timeout_s=parse_seconds("--recovery-timeout", recovery_timeout) if recovery_timeout else None,
+        settle_s=parse_seconds("--settle", settle, "s") if settle else None,
+        recovery_timeout_s=parse_seconds("--recovery-timeout", recovery_timeout, "s") if recovery_timeout else None,
         consistency_models=[word.strip() for word in consistency_models.split(",")],
         workload_options={key: value for key, value in workload_options.items() if value is not None},
         omitted_operations=_split_commas(without),

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from chaosctl.experiment.nemeses import default_slot_s, schedule_faults, untimed_faults
 from chaosctl.experiment.services.workloads import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import unknown_name_text
-from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share, toml_assignments
+from chaosctl.experiment.values import TomlTable, duration_text, parse_share, toml_assignments
 from chaosctl.support.errors import BadInput
 
 WORKLOADS = (
@@ -115,15 +115,6 @@ def experiment_text(options: MaelstromOptions) -> str:
         threshold = {"metric": "availability", "min": _parse_availability(options.availability)}
         sections.append(_section("[[expect.thresholds]]", threshold))
     return "\n\n".join("\n".join(lines) for lines in sections) + "\n"
-
-
-def parse_seconds(option: str, text: str, default_unit: str = "s") -> float:
-    """Parse the value of `option` as a duration, which may be a bare number. Raises BadInput."""
-    has_unit = text.strip()[-1:].isalpha()
-    try:
-        return parse_duration(text if has_unit else text.strip() + default_unit)
-    except ValueError as error:
-        raise BadInput(f"{option}: {error}") from error
 
 
 # The tables of the file.

@@ -1,6 +1,6 @@
 """Describe faults in English, so that all reports name a fault in the same way.
 
-    describe_fault          n2 (leader) crashes
+    describe_fault          n2 crashes
     describe_with_times     A partition isolates n1 from 4.000 s to 6.000 s
     list_active_faults      partition "split" isolates n1 from 4.000 s to 6.000 s
 
@@ -40,9 +40,9 @@ PARTITION_SHAPES = {
 """What a partition of each named shape does. `{}` is the node at its centre."""
 
 
-def describe_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None = None) -> str:
-    """Describe a fault as the start of a sentence, without times or a full stop. `leader` led when it began."""
-    clause = fault_clause(row, all_nodes, leader)
+def describe_fault(row: FaultRow, all_nodes: Sequence[str]) -> str:
+    """Describe a fault as the start of a sentence, without times or a full stop."""
+    clause = fault_clause(row, all_nodes, leader=None)
     # A name such as "n2" must not become "N2".
     starts_with_node_name = row.kind in ("crash", "pause", "disconnect")
     return clause if starts_with_node_name else clause[:1].upper() + clause[1:]

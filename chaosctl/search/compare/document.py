@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean, median
 from typing import NamedTuple
 
+from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import (
     ColumnDifference,
@@ -31,8 +32,6 @@ from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import ALPHA, Sample, bootstrap_interval, is_significantly_higher
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.units import NS_PER_S
-
-SCHEMA_VERSION = 1
 
 
 def as_document(comparison: Comparison) -> CompareDocument:

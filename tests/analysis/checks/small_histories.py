@@ -89,7 +89,7 @@ def _draw_txn(random: Random) -> DrawnOperation:
 GENERATORS = {
     "register": (Register(), _draw_register),
     "unique-register": (Register(), _draw_unique_register),
-    "kv": (KeyValue(""), _draw_store),
+    "kv": (KeyValue().starting_with(""), _draw_store),
     "mutex": (Mutex(), _draw_mutex),
     "owner-aware-mutex": (OwnerAwareMutex(), _draw_owned_mutex),
     "reentrant-mutex": (ReentrantMutex(), _draw_owned_mutex),

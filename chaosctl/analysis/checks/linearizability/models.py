@@ -125,9 +125,6 @@ class Register(Model):
     result_operations = reads
     blind_updates = frozenset({"write"})
 
-    def __init__(self, initial: Hashable = None) -> None:
-        self.initial: Hashable = initial
-
     def accepts(self, f: str, value: object) -> bool:
         return f != "cas" or (isinstance(value, list) and len(value) == 2)
 
@@ -158,8 +155,7 @@ class MultiRegister(Model):
     Reads of these values then agree with `initial` by construction, so `observation` does not count them.
     """
 
-    def __init__(self, initial: Registers = frozenset()) -> None:
-        self.initial: Registers = initial
+    initial: Registers = frozenset()
 
     def apply(self, state: Registers, f: str, value: Transaction) -> Hashable:
         """Return the state after a transaction, which sees what it has written itself."""
@@ -229,9 +225,6 @@ class KeyValue(Model):
     result_operations = reads
     blind_updates = frozenset({"put"})
     resets = frozenset({"put"})
-
-    def __init__(self, initial: Hashable = None) -> None:
-        self.initial: Hashable = initial
 
     def apply(self, state: Hashable, f: str, value: Hashable) -> Hashable:
         if f == "put":

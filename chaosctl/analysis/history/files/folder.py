@@ -34,6 +34,9 @@ from chaosctl.support.errors import BadInput, Diagnostic
 FORMAT_VERSION = 1
 """The version of the folder's layout, stored as `format` in run.json."""
 
+SCHEMA_VERSION = 1
+"""Of the JSON that commands print. It rises when a key is removed or changes its meaning, not when one is added."""
+
 EXPERIMENT_FILE = "experiment.toml"
 RUN_FILE = "run.json"
 VERDICT_FILE = "verdict.json"
