@@ -1,8 +1,8 @@
 """`chaosctl check`: apply the current checks to a recorded run, or to a history from another tool.
 
 A *run* is a folder that `chaosctl run` wrote. Its experiment names the checks, so we only compute its metrics and its
-verdict again. A *history* is a single file with the operations of clients, such as one from Jepsen. It has no
-experiment, so `check_history` chooses its checks from the options and from the operations.
+verdict again. A history comes as a single file, for example from Jepsen. It has no experiment, so `check_history`
+chooses its checks from the options and from the operations.
 """
 
 from pathlib import Path

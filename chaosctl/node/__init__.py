@@ -1,8 +1,7 @@
 """The framework that patterns run on, both in a simulation and as real processes.
 
-A *pattern* is a system under test that is written in Python, such as Paxos. It consists of *roles*, such as the
-acceptor, and each node hosts some of them. The author of a pattern needs only `role`, `messages` and `pattern`. These
-three do not import trio, so chaosctl can validate an experiment file without that slow import.
+The author of a pattern needs only `role`, `messages` and `pattern`. These three do not import trio, so chaosctl can
+validate an experiment file without that slow import.
 
 The other modules run the roles. Start reading at `node`. A message passes them in this order:
 

@@ -3,9 +3,8 @@
 Each role gets its own `RoleCalls`. These are built on one `Incarnation`, the state that all roles of the node share
 until its next crash.
 
-A call that sends passes a *point* before and after: a named step such as `voter.send.vote:pre`, where a fault can crash
-or stall the node. `reply` also watches for a common bug, an answer that leaves before the disk has the request's
-changes.
+A call that sends passes a point before and after, such as `voter.send.vote:pre`. `reply` also watches for a common bug,
+an answer that leaves before the disk has the request's changes.
 """
 
 from __future__ import annotations

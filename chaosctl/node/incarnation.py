@@ -1,4 +1,4 @@
-"""What the roles of one node share, from a start of the node until its next crash: an *incarnation*.
+"""What the roles of one node share during one incarnation.
 
 `Node` builds it when `init` arrives. It includes the `Backends`, which decide whether a role's store, database and
 broker are embedded in the node or are real servers.

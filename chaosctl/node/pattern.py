@@ -7,7 +7,7 @@ means. For example, an experiment may configure a slow network. chaosctl then ra
 `Interval` and `Pause`, so that the pattern still works without faults (experiment/timeouts.py).
 
 A pattern may also have *broken variants*: roles with one deliberate bug each, which show that the checks find it. And
-it may declare *backends*: real database servers or a broker, which then store the data of a role.
+it may declare backends, which then store the data of a role.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,8 +1,8 @@
 """Finds the messages, events and points that a pattern uses, so that the triggers of faults can be validated.
 
-A trigger starts a fault when a node sends a message, emits an event, or reaches a *point*: a named write such as
-`store.sync("vote")`. A trigger such as `when = { message = "prepear" }` would never fire, and should be an error before
-the run starts. But patterns share message classes and do not list the ones they use. So this module works in two steps:
+A trigger starts a fault when a node sends a message, emits an event, or reaches a point such as `store.sync("vote")`.
+A trigger such as `when = { message = "prepear" }` would never fire, and should be an error before the run starts. But
+patterns share message classes and do not list the ones they use. So this module works in two steps:
 
 - `_reachable_objects` starts at the role classes and follows the global names in their code. The classes of messages
   and events are among the objects that it reaches.

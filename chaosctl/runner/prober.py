@@ -1,4 +1,4 @@
-"""Sends *probes*, extra operations that test whether a system serves again.
+"""Sends probes, and waits for their outcomes.
 
 A *route* is one kind of operation at one node. Each *round* sends a probe on every route that has not shown its
 recovery yet (`health.py`), and waits for the outcomes. The pause between rounds grows exponentially.

@@ -2,7 +2,7 @@
 
     run = simulate(ONE_TRANSFER, overrides=[with_faults(crash_at("n1/orchestrator.decision:pre"))])
 
-A *point*, such as `n1/orchestrator.decision:pre`, is the moment before (`pre`) or after (`post`) a step of a role.
+The name of a point ends with `pre` for the moment before the step, or `post` for the moment after it.
 """
 
 import json

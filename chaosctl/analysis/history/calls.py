@@ -1,8 +1,8 @@
 """Pairs each invocation in a history with its completion.
 
 As in Jepsen, an operation has two rows. A `process` has one operation open at a time, so its next row is the
-completion. `f` is the operation's name. Its outcome is `ok` if it took effect and `fail` if it did not. The outcome
-`info` means *indeterminate*: the client cannot know, for example after a timeout.
+completion. The outcome is `ok` if the operation took effect, `fail` if it did not, and `info` if the client cannot
+know, for example after a timeout.
 
     process 0  invoke  write 1  ─┐
     process 1  invoke  read      │ one `Call`

@@ -7,8 +7,8 @@ An *exchange* is a command with its answer, a whole transaction, or a delivery w
 of an exchange carries the request's ID, all its messages belong to the request. So the INSERT that has the ID also
 brings in its BEGIN and COMMIT.
 
-Some work refers to the request only by another key, such as the number of a row, and is not found under load. A *trial*
-(`trials.py`) sends one request to an idle application, so all its messages are known.
+Some work refers to the request only by another key, such as the number of a row, and is not found under load. In a
+trial (`trials.py`) the application is otherwise idle, so all messages of the request are known.
 """
 
 import re

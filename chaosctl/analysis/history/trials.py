@@ -1,9 +1,10 @@
 """The record of a trial, and what went wrong in it: its *symptom*.
 
-A *trial* sends one request to an idle application, and disturbs it with one fault or with a second request (a *race*).
 The runner judges each trial when its work has ended, by its changes (`changes.py`) and its declared effects
 (`effects.py`), and records a `TrialRecord`. But an effect may still happen twice much later. So `trials_of` also looks
 at the run's last reading of the effects, in which the IDs of the requests show which trial is to blame.
+
+In a *race*, a second request disturbs the trial's request.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""The *backends* of a pattern on real processes: one database per node, and a message broker.
+"""The backends of a pattern on real processes: one database per node, and a message broker.
 
 A pattern's storage is normally simulated, but can be a real PostgreSQL, MariaDB or Redis. Faults can hit a server and
 its node separately. Data lives below `servers/` in the run's folder and is removed afterwards; logs stay.

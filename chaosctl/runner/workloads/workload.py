@@ -166,8 +166,8 @@ class Workload:
         """Return the final reads. Clients send them when all faults and the load have ended."""
         return []
 
-    # A *stepwise* run injects one fault after another, and tests the system around each (steps.py). In addition
-    # to the load, it uses the following members in this order:
+    # A stepwise run tests the system around each fault (steps.py). In addition to the load, it uses the following
+    # members in this order:
     #
     #     race --> set is_holding --> last_writes --> the fault --> set_data_aside --> read_back --> clear is_holding
 

@@ -1,9 +1,9 @@
 """Explore an application: one run with all trials, then one on new servers that repeats those that went wrong.
 
-An *application* is a user's own services with their databases. The steps are, in this order:
+The steps are, in this order:
 
 - `sites.py` finds the messages that a request always causes.
-- `candidates.py` and `trial_plan.py` list the *trials* that are worth running: a fault or race at one such message.
+- `candidates.py` and `trial_plan.py` list the trials that are worth running at those messages.
 - `search.py` runs those trials, and notes what they leave untested. A trial that goes wrong is a *suspect*.
 - `causes.py` groups the suspects, and `confirmation.py` repeats each group on new servers.
 - `findings.py` turns a group into a *finding*, unless it is accepted, or its missing work has only come late.

@@ -4,7 +4,7 @@ The adapter's child is `docker start --attach`, which copies the container's out
 adapter treats it like any program. Signals would reach only that child, so the runner has the engine repeat them.
 
 No port is published. Instead, the adapter listens where a program of this machine would, and passes its own requests
-and queries on through a socket of the *anchor*, the small container that owns the node's network (anchor.py):
+and queries on through a socket of the node's anchor (anchor.py):
 
     adapter --> inside address of the node --> thread of the adapter --> the container's address and port
 """

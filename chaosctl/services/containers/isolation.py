@@ -1,7 +1,7 @@
 """Derives the project that chaosctl starts from the user's. The two can run side by side, and share nothing.
 
     the user's project                         ours
-    a service with replicas                    for each node a container, and an *anchor* that owns its network
+    a service with replicas                    for each node a container and an anchor
     names of containers, networks, volumes     names of our own, also for an external network
     `ports`, `restart`, `labels`, `logging`    none: the runner restarts nodes, and other tools must not find them
     `depends_on`                               none: the runner starts the nodes in that order

@@ -1,7 +1,6 @@
 """The parts of a node that a storage backend uses, around a fake host and an in-memory disk.
 
-An *incarnation* is one life of a node, from a start to the next crash. Leaving a `running_node` block is a crash, and a
-second block on the same `Disk` is the restart.
+Leaving a `running_node` block is a crash, and a second block on the same `Disk` is the restart.
 """
 
 from contextlib import asynccontextmanager

@@ -88,7 +88,7 @@ class Synced(RunnerEvent):
 
 
 class PointReached(RunnerEvent):
-    """For the nth time, a node passed a *point*: a named step in its code, at which a fault is waiting."""
+    """For the nth time, a node passed a point at which a fault is waiting."""
 
     point: str
     nth: int
@@ -126,7 +126,7 @@ class CallRefused(TrafficNote):
     """A container called an address outside its project, and chaosctl refused the connection."""
 
 
-# The load on an application. A *scenario* is the user's own test. Clients run many *copies* of it at once.
+# The load on an application. Clients run many *copies* of the scenario at once.
 
 
 class RateChosen(RunnerEvent):
@@ -148,7 +148,7 @@ class CopyFailed(RunnerEvent):
     why: str
 
 
-# Recovery. A *stepwise* run tries its faults one at a time, and waits for recovery after each.
+# Recovery in a stepwise run.
 
 
 class StepEnded(RunnerEvent):
