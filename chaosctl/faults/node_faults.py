@@ -1,6 +1,6 @@
-"""Faults of nodes and servers: crash, pause, stall, clock, disk, disconnect and operator.
+"""Faults of nodes and backends: crash, pause, stall, clock, disk, disconnect and operator.
 
-A *server* is a database or broker that a node uses, such as `n2-db`. `Fault` explains `aim`, `apply` and `undo`.
+A target may be a node or a backend, such as `n2-db`. `Fault` explains `aim`, `apply` and `undo`.
 
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
