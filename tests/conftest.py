@@ -59,8 +59,8 @@ verdict = "pass"
 """A minimal experiment that passes."""
 
 
-GROUPS = {"cli": "commands", "search": "commands"} | dict.fromkeys(
-    ("backends", "services", "application", "trials"), "servers"
+GROUPS = dict.fromkeys(("cli", "search", "compare", "explore", "pool", "shrink"), "commands") | dict.fromkeys(
+    ("backends", "services", "adapter", "http", "linux", "servers", "application", "trials"), "servers"
 )
 """The xdist group for the process tests of each folder, under `make conformance`."""
 

@@ -2,7 +2,8 @@
 
 This shows that `chaosctl explore`, which tries one crash, loss or delay at a time, is enough to find these bugs.
 `python -m tests.mutants.single_faults` explores the experiments `PATTERN/explore*` with each bug, and writes the last
-table of tests/patterns/fault-matrix.md. The search is slow, so test_single_faults.py only replays the rows.
+table of tests/patterns/transactions/fault-matrix.md. The search is slow, so test_single_faults.py only replays the
+rows.
 """
 
 from collections.abc import Iterator
@@ -19,7 +20,7 @@ from chaosctl.search.pool.local import JobFailure, Pool
 from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import PlantedBug, planted_bugs
 
-MATRIX_PAGE = Path(__file__).parents[1] / "patterns" / "fault-matrix.md"
+MATRIX_PAGE = Path(__file__).parents[1] / "patterns" / "transactions" / "fault-matrix.md"
 TABLE_HEADING = "| variant or mutant | experiment | fault | failed checks |\n|---|---|---|---|\n"
 TRANSACTION_PATTERNS = ("two-phase-commit", "message-transaction", "tcc", "outbox", "saga")
 NO_FAULT = "no fault at all"

@@ -1,4 +1,4 @@
-"""Each broken variant and mutant in tests/patterns/fault-matrix.md fails under the single fault that its row names.
+"""Each broken variant and mutant in fault-matrix.md fails under the single fault that its row names.
 
 single_faults.py writes these rows. If a pattern has changed so that one no longer holds, run that module again.
 """
@@ -20,7 +20,7 @@ from tests.mutants.single_faults import (
     run_with_fault,
     transaction_bugs,
 )
-from tests.patterns.test_fault_matrix import place_of
+from tests.patterns.transactions.test_fault_matrix import place_of
 
 MIN_ROWS = 30
 """With fewer, the tests here would say too little."""

@@ -20,7 +20,7 @@ from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.http.session import MAX_REDIRECTS
 from chaosctl.services.servers.system import Indeterminate, Refused
-from tests.services.fake_http import HANG_UP, RawHandler, create_driver, serve
+from tests.services.adapter.http.fake_http import HANG_UP, RawHandler, create_driver, serve
 
 WRITE = {"type": "write", "key": 1, "value": 5}
 READ = {"type": "read", "key": 1}

@@ -17,7 +17,7 @@ from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
 from chaosctl.support.errors import BadInput
 from tests.conftest import text_of
-from tests.search import jobs
+from tests.search.pool import jobs
 
 distributed = pytest.importorskip("distributed", reason="the extra `cluster` is not installed")
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
@@ -80,7 +80,7 @@ def test_scheduler_without_workers_is_bad_input(monkeypatch):
 def test_a_job_that_raises_on_a_cluster_is_named(address):
     ((_job, failure),) = DaskPool(jobs.fail, address).run([1])
     assert isinstance(failure, JobFailure)
-    assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", failure.reason)
+    assert re.search(r"ValueError: no 1 \(\S*tests/search/pool/jobs\.py, line \d+\)", failure.reason)
 
 
 def test_missing_scheduler_is_bad_input(monkeypatch):

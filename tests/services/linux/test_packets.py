@@ -27,7 +27,7 @@ from tests.conftest import HANG_TIMEOUT_S, is_as_expected
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
 from tests.waiting import wait_until
 
-KVD_EXPERIMENT = Path(__file__).parents[2] / "examples" / "kvd" / "majority.toml"
+KVD_EXPERIMENT = Path(__file__).parents[3] / "examples" / "kvd" / "majority.toml"
 
 PACKET_FAULTS = (
     '{ kind = "loss", probability = 0.2, at = "200ms", duration = "1s" }',

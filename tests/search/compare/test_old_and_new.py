@@ -14,7 +14,7 @@ from chaosctl.search.compare.columns import list_columns
 from chaosctl.search.compare.document import describe_regressions, exit_code_of_regressions
 from chaosctl.support.errors import BadInput, ExitCode
 
-EXAMPLES = Path(__file__).parents[2] / "examples"
+EXAMPLES = Path(__file__).parents[3] / "examples"
 
 
 class Results(NamedTuple):

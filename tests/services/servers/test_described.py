@@ -26,7 +26,7 @@ from chaosctl.support.errors import BadInput, MissingRequirement
 from tests.conftest import HANG_TIMEOUT_S, Run
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
-EXAMPLES = Path(__file__).parents[2] / "examples"
+EXAMPLES = Path(__file__).parents[3] / "examples"
 STANDALONE_REDIS = EXAMPLES / "redis" / "alone.toml"
 
 EVERY_FAULT = (

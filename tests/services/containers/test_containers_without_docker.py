@@ -25,6 +25,11 @@ SAVED_SYSTEM = SystemTable(
 
 
 @pytest.fixture
+def _private_engine():
+    """Replace the fixture of conftest.py, which would skip these tests without an engine."""
+
+
+@pytest.fixture
 def containers_with(monkeypatch):
     """Return a function that prepares a run, whose Compose file gives its one service these settings."""
     owner = MagicMock(folder=Path.cwd(), labels={})

@@ -91,7 +91,7 @@ def test_files_of_a_split_brain_differ_in_one_line_of_the_system():
 
 def test_demo_files_differ_only_in_the_majority_rule():
     """tests/cli/test_docs.py runs the demo."""
-    folder = Path(__file__).parents[2] / "examples" / "split-brain"
+    folder = Path(__file__).parents[3] / "examples" / "split-brain"
     texts = [(folder / f"{name}.toml").read_text() for name in ("both-sides-serve", "smaller-side-refuses")]
     without_rule, with_rule = (text.splitlines() for text in texts)
     changed = [(old, new) for old, new in zip(without_rule, with_rule, strict=True) if old != new]

@@ -1,6 +1,7 @@
 """Compares the linearizability search with brute force, and shows that this catches a bug in each pruning rule.
 
-`CHAOSCTL_FUZZ=20000 pytest tests/analysis/checks/test_fuzz.py` generates that many histories of every model.
+`CHAOSCTL_FUZZ=20000 pytest tests/analysis/checks/linearizability/test_fuzz.py` generates that many histories of
+every model.
 
 `small_histories.py` has the generators and the brute force. Registers have two shortcuts that avoid the search:
 zones and impossible reads, both in the module `shortcuts`. A mutant is a copy of a module in which
@@ -32,7 +33,13 @@ from chaosctl.analysis.checks.linearizability.shrink import (
     shortest_invalid_prefix,
     shrink,
 )
-from tests.analysis.checks.small_histories import GENERATORS, describe, is_linearizable, model_of, random_steps
+from tests.analysis.checks.linearizability.small_histories import (
+    GENERATORS,
+    describe,
+    is_linearizable,
+    model_of,
+    random_steps,
+)
 
 HISTORY_COUNT = int(os.environ.get("CHAOSCTL_FUZZ", "2000"))
 MAX_HISTORIES_PER_MUTANT = 20_000

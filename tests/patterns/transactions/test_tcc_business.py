@@ -12,7 +12,7 @@ pytestmark = pytest.mark.thorough
 
 @pytest.fixture(autouse=True)
 def _install_deducting_pattern(install):
-    install("deducting", "tests.patterns.tcc_deductions:DEDUCTING")
+    install("deducting", "tests.patterns.transactions.tcc_deductions:DEDUCTING")
 
 
 @pytest.mark.parametrize("name", every_third(["no-fault", "lossy", "manager-crash", "resource-crash", "order-crash"]))

@@ -13,7 +13,7 @@ import pytest
 
 from chaosctl.search.pool.local import JobFailure, Pool
 from tests.conftest import HANG_TIMEOUT_S
-from tests.search import jobs
+from tests.search.pool import jobs
 
 
 def test_each_job_has_one_result():
@@ -39,7 +39,7 @@ def test_pool_ends_if_every_job_crashes():
 def test_exception_is_reported_with_its_line():
     ((_job, failure),) = Pool(jobs.fail, workers=1).run([1])
     assert isinstance(failure, JobFailure)
-    assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", failure.reason)
+    assert re.search(r"ValueError: no 1 \(\S*tests/search/pool/jobs\.py, line \d+\)", failure.reason)
 
 
 def test_external_kill_blames_no_job():
