@@ -72,7 +72,7 @@ class FifoQueue(TotalQueue):
         if violation := super().find_violation(tally):
             return violation
         if tally.duplicates:
-            return _report_duplicated(tally.duplicates[0])
+            return _report_duplicated(tally.duplicates)
         return _report_reordered(tally.reorderings[0]) if tally.reorderings else None
 
 
@@ -84,9 +84,8 @@ class SingleDelivery:
 
     def judge(self, recording: Recording) -> CheckResult:
         queues = _queue_histories(recording, Queue())
-        for queue in queues:
-            if duplicates := queue.duplicates():
-                return _report_duplicated(duplicates[0])
+        if duplicates := [duplicate for queue in queues for duplicate in queue.duplicates()]:
+            return _report_duplicated(duplicates)
 
         received = sum(len(queue.received) for queue in queues)
         if not received:
@@ -99,6 +98,14 @@ class _Received(NamedTuple):
 
     message: Hashable
     dequeues: list[Call]
+
+
+class _Duplicate(NamedTuple):
+    """A message that more than the `allowed` number of `dequeues` returned. They are in order of their answers."""
+
+    message: Hashable
+    dequeues: list[Call]
+    allowed: int
 
 
 class _Delivery(NamedTuple):
@@ -213,14 +220,15 @@ class _QueueHistory:
                 reorderings.append(_Reordering(overtaken=delivery, overtaker=rival))
         return reorderings
 
-    def duplicates(self) -> list[_Received]:
+    def duplicates(self) -> list[_Duplicate]:
         """Return each message that came out more often than it went in. An invented one may come out once."""
         initial_counts = Counter(self.initial)
         repeated = []
         for message, dequeues in self.received.items():
             times_sent = sum(call.outcome != "fail" for call in self.sent.get(message, ()))
-            if len(dequeues) > max(1, initial_counts[message] + times_sent):
-                repeated.append(_Received(message, dequeues))
+            allowed = max(1, initial_counts[message] + times_sent)
+            if len(dequeues) > allowed:
+                repeated.append(_Duplicate(message, sorted(dequeues, key=lambda call: call.last.index), allowed))
         return repeated
 
 
@@ -230,7 +238,7 @@ class Tally(NamedTuple):
     invented: list[_Received]
     lossy_queues: list[_QueueHistory]
     lost_initial: list[Hashable]
-    duplicates: list[_Received]
+    duplicates: list[_Duplicate]
     reorderings: list[_Reordering]
     acknowledged_count: int
     received_count: int
@@ -342,12 +350,12 @@ def _report_lost(tally: Tally) -> CheckResult:
     )
 
 
-def _report_duplicated(received: _Received) -> CheckResult:
-    message, calls = received
+def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
+    """End the evidence with the first wrong answer of the run, so that the fault before it gets the blame."""
+    message, calls, allowed = min(duplicates, key=lambda each: each.dequeues[each.allowed].last.index)
     why = f"{value_text(message)} came out of the queue {len(calls)} times."
-    return violated(
-        why, *(operation_evidence(call.last, f"{caller_name(call)} received it") for call in calls[:MAX_EXAMPLES])
-    )
+    cited = calls[: allowed + 1][-MAX_EXAMPLES:]
+    return violated(why, *(operation_evidence(call.last, f"{caller_name(call)} received it") for call in cited))
 
 
 def _report_reordered(reordering: _Reordering) -> CheckResult:
