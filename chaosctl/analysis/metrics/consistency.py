@@ -19,6 +19,8 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import ClassVar, NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.deliveries import acknowledged_messages, lost_messages
 from chaosctl.analysis.history.effects import final_reading, final_traces
@@ -49,6 +51,7 @@ class LostWrites:
 
     A write belongs to the phase of its acknowledgement. The count is a lower bound (`at_least`) if a node answered no
     final read, if a counter is wrong, or if a value that reads had missed was overwritten. Sets show every loss.
+    A counter does not show which writes it lacks, so they count only for the whole run.
     """
 
     depends_on_time: ClassVar[bool] = False
@@ -59,8 +62,9 @@ class LostWrites:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no final read was answered."""
-        lost, samples, is_lower_bound = lost_writes(observed.recording)
-        return counts_by_phase(observed, [write.time_ns for write in lost], samples, is_lower_bound=is_lower_bound)
+        lost, samples, is_lower_bound, unidentified = lost_writes(observed.recording)
+        values = counts_by_phase(observed, [write.time_ns for write in lost], samples, is_lower_bound=is_lower_bound)
+        return [replace(value, value=len(lost) + unidentified) if value.phase == ALL else value for value in values]
 
 
 class StaleReads:
@@ -176,6 +180,8 @@ class Losses(NamedTuple):
     writes: list[LostWrite]
     samples: int
     is_lower_bound: bool = False
+    unidentified: int = 0
+    """How many more are lost, of which the run does not show which ones."""
 
 
 def lost_writes(recording: Recording) -> Losses:
@@ -211,6 +217,8 @@ def _lost_values(recording: Recording) -> Losses:
     if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
         return Losses([], samples=0)
     samples = sum(write.call.outcome == "ok" or write in visibility.lost for write in visibility.writes)
+    if visibility.is_guess:
+        return Losses([], samples, is_lower_bound=not visibility.is_exact, unidentified=len(visibility.lost))
     lost = [LostWrite(write.call.ended_ns, write.call.invoked.index) for write in visibility.lost]
     return Losses(lost, samples, is_lower_bound=not visibility.is_exact)
 

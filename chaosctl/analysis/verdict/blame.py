@@ -82,5 +82,7 @@ def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
 def _first_missing_read_ns(recording: Recording) -> int | None:
     """Return when a read first missed a lost write that no later read returned, unless that was a final read."""
     visibility = visibility_of(recording)
+    if visibility.is_guess:
+        return None
     first_reads = [reads[0] for write, reads in vanished_writes(visibility.reads).items() if write in visibility.lost]
     return min((read.call.ended_ns for read in first_reads if not read.call.invoked.final), default=None)

@@ -3,7 +3,7 @@
 import pytest
 
 from chaosctl.analysis.verdict.decide import judge_check
-from tests.analysis.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import END_MS, RunBuilder
 
 FAULTS = {"partition": 1000, "crash": 3000, "pause": 5000}
 
@@ -18,3 +18,35 @@ def test_the_fault_before_the_first_wrong_read_is_blamed(culprit):
         run.event(start_ms + 900, "", "step_ended", "runner", fault=kind, has_recovered=True)
 
     assert judge_check("linearizable", run.recording).why.endswith(f"The damage appeared after {culprit}.")
+
+
+def end_steps(run):
+    for kind, start_ms in FAULTS.items():
+        run.fault(start_ms, start_ms + 500, kind, name=kind)
+        run.event(start_ms + 900, "", "step_ended", "runner", fault=kind, has_recovered=True)
+    return run
+
+
+def test_the_fault_before_the_first_repeated_delivery_is_blamed():
+    run = RunBuilder(is_stepwise=True, workload="queue")
+    run.call(100, 5, f="enqueue", value=1).call(200, 5, f="enqueue", value=2)
+    for at_ms, message in [(300, 1), (400, 2), (3700, 2), (5700, 2), (5800, 1)]:
+        run.call(at_ms, 5, f="dequeue", value=message)
+
+    why = judge_check("single-delivery", end_steps(run).recording).why
+    assert why == "2 came out of the queue 3 times. The damage appeared after crash."
+
+
+def test_a_counter_does_not_show_which_writes_it_lacks():
+    """The crash takes the first add. The second one would explain the low sums just as well."""
+    run = RunBuilder(is_stepwise=True, workload="g-counter")
+    run.call(100, 5, f="add", value=5).call(3700, 5, f="read", value=0)
+    run.call(5600, 5, f="add", value=5).call(5700, 5, f="read", value=5)
+    run.call(END_MS + 60_000, 5, f="read", value=5, final=True)
+    end_steps(run)
+
+    result = judge_check("counter-sums", run.recording)
+    assert result.result == "fail"
+    assert "after pause" not in result.why
+    lost = [run.metric("lost-writes", phase=phase) for phase in ("all", "before", "after")]
+    assert [(each.value, each.is_lower_bound) for each in lost] == [(1, True), (0, True), (0, True)]

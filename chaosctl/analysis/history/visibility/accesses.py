@@ -89,6 +89,8 @@ class Visibility:
     """The writes that the system took on and no longer has at the end of the run."""
     is_exact: bool = True
     """False if more writes may be lost than `lost` has."""
+    is_guess: bool = False
+    """Whether `lost` shows only how many writes are lost at least, and not which ones or when."""
 
 
 # From operations to writes and reads.

@@ -72,7 +72,7 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
             is_exact = False
 
     lost = {write for read in reads if read.call.invoked.final for write in read.missed}
-    return Visibility(writes, reads, lost, is_exact)
+    return Visibility(writes, reads, lost, is_exact, is_guess=True)
 
 
 class _Increments:
