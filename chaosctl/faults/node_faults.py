@@ -162,7 +162,7 @@ class Pause(NodeFault):
         return super().aim(occurrence, control)
 
     def details(self) -> dict[str, Any]:
-        return {"head_start": self.head_start} if self.head_start else {}
+        return {"head_start": self.head_start, "paused_ns": to_ns(self.paused_s)} if self.head_start else {}
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:

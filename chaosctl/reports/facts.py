@@ -98,7 +98,9 @@ def _faults(recording: Recording) -> Iterator[Fact]:
             active.subtract((row.kind, node) for node in start.targets)
             has_lasted = row.time > start.time and not message_limit(start)
             if row.occurrence not in ineffective and (has_lasted or row.kind == "crash"):
-                yield Fact(row.time, _describe_end(start, active))
+                yield Fact(min(row.time, start.resume_ns), _describe_end(start, active))
+                if start.resume_ns < row.time:
+                    yield Fact(row.time, f"the isolation of {name_nodes(start.targets)} ends")
 
 
 def _first_hits_ns(recording: Recording, occurrences: set[int]) -> dict[int, int]:

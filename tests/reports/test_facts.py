@@ -315,3 +315,10 @@ def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
 def test_a_one_way_partition_of_two_nodes_has_a_direction(store):
     builder = RunBuilder(nodes=2).fault(0, 100, "partition", cuts=[["n1", "n2"]], details={"shape": "one-way"})
     assert facts_of(store(builder, PASS))[0].text == "a one-way partition blocks all messages from n1 to n2"
+
+
+def test_a_node_with_a_head_start_resumes_before_its_fault_ends(tmp_path):
+    pause = 'faults=[{ kind = "pause", target = "n1", at = "500ms", duration = "1s", head_start = "300ms" }]'
+    saved = run_one(plan_of(text_of(SAMPLE[0]), overrides=[pause]), tmp_path, simulate=True)
+    lines = lines_of(read_run(saved.folder))
+    assert {"1200 n1 resumes", "1500 the isolation of n1 ends"} <= set(lines)

@@ -152,6 +152,12 @@ class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     details: dict[str, Any] = {}
 
     @property
+    def resume_ns(self) -> int:
+        """When a pause with `head_start` frees its nodes, unless it is healed first. Otherwise END_OF_TIME."""
+        paused_ns = self.details.get("paused_ns")
+        return self.time + paused_ns if isinstance(paused_ns, int) else END_OF_TIME
+
+    @property
     def met_no_traffic(self) -> bool:
         """Whether this row ends one of DEFAULT_NETWORK_FAULTS that affected nothing."""
         return self.phase == "healed" and not self.touched and self.kind in DEFAULT_NETWORK_FAULTS

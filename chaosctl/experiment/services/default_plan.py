@@ -177,8 +177,8 @@ def _faults_of_one_service(nodes: list[str], promises: Collection[str], delay_s:
     yield from (_partition(group, FAILOVER_S, rank=5) for group in other_groups)
     yield _half_open(nodes, nodes)
 
-    yield _pause(first_group, max(FAILOVER_S, delay_s), rank=4)
-    yield from (_pause(group, FAILOVER_S, rank=7) for group in other_groups)
+    yield _pause(first_group, max(FAILOVER_S, delay_s), rank=4, head_start_s=HEAD_START_S if others else 0)
+    yield from (_pause(group, FAILOVER_S, rank=7, head_start_s=HEAD_START_S) for group in other_groups)
 
     yield _crash(f"crash-{first}", first, FAILOVER_S / 2, rank=3)
     if others:
@@ -227,10 +227,10 @@ def _partition(group: list[str], length_s: float, *, rank: int) -> UnscheduledFa
     return UnscheduledFault(f"isolate-{label}", {"kind": "partition", "groups": [group, ["rest"]]}, length_s, rank)
 
 
-def _pause(group: list[str], length_s: float, *, rank: int) -> UnscheduledFault:
+def _pause(group: list[str], length_s: float, *, rank: int, head_start_s: float) -> UnscheduledFault:
     label = "-".join(group[:MAX_NODES_IN_NAME])
-    pause = {"kind": "pause", "target": group, "head_start": duration_text(HEAD_START_S)}
-    return UnscheduledFault(f"pause-{label}", pause, length_s + HEAD_START_S, rank)
+    pause = {"kind": "pause", "target": group, "head_start": duration_text(head_start_s)}
+    return UnscheduledFault(f"pause-{label}", pause, length_s + head_start_s, rank)
 
 
 def _crash(name: str, target: str | list[str], length_s: float, *, rank: int) -> UnscheduledFault:

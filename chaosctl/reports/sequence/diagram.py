@@ -111,7 +111,8 @@ class Diagram:
 
     def _faults_at(self, node: str, time_ns: int) -> set[str]:
         """Return the kinds of the faults that hold a node at this time."""
-        return {fault.row.kind for fault in self.faults if _is_active(fault, time_ns) and node in fault.row.targets}
+        rows = [fault.row for fault in self.faults if _is_active(fault, time_ns)]
+        return {row.kind for row in rows if node in row.targets and time_ns < row.resume_ns}
 
     def _row(self, step: Step, time_ns: int, last_notes: dict[str, Note]) -> Row:
         states = tuple(self._state(name, time_ns, last_notes.get(name)) for name, _ in self.lifelines)
