@@ -315,7 +315,10 @@ MAX_NODES = 100
 
 
 class SystemTable(TableWithOptions):
-    """What is tested: a built-in pattern, your own node or your own service."""
+    """What is tested: a built-in pattern, your own node or your own service.
+
+    The options of a pattern go into `[system.options]`.
+    """
 
     pattern: str | None = None
     """A built-in pattern (`chaosctl list patterns`), or your own, such as `chain.py`."""
@@ -591,7 +594,10 @@ APPLICATION_WORKLOAD = "application"
 
 
 class WorkloadTable(TableWithOptions):
-    """What the clients do. With a script, they do only that."""
+    """What the clients do. With a script, they do only that.
+
+    The options of a `kind` go into `[workload.options]`.
+    """
 
     kind: str | None = None
     """What clients send: `chaosctl list workloads`. Default: the first one of the pattern."""

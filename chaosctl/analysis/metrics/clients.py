@@ -55,7 +55,8 @@ class Operations:
     """Operations by result. The counts of the phases add up to the total, which includes the grace period.
 
     The types are `ok`, `refused` (a correct refusal), `fail`, `info` (indeterminate), `after-fault` (answered only
-    after its fault had ended) and `late` (after its timeout). Final reads and failures during the start do not count.
+    after its fault had ended) and `late` (after its timeout). Failures during the start do not count, nor do
+    the operations that chaosctl adds to the workload: probes, races between faults, and final reads.
     """
 
     unit: ClassVar[str] = "operations"
