@@ -171,7 +171,9 @@ def test_zero_lost_writes_need_the_final_reads_of_all_nodes(workload):
     ) == at_least(0)
 
 
-@pytest.mark.parametrize(("received", "unanswered", "lost"), [(3, 0, 0), (1, 0, 2), (1, 2, at_least(0))])
+@pytest.mark.parametrize(
+    ("received", "unanswered", "lost"), [(3, 0, 0), (1, 0, 2), (1, 1, at_least(1)), (1, 2, at_least(0))]
+)
 def test_unanswered_dequeues_may_explain_missing_messages(received, unanswered, lost):
     dequeues = [("dequeue", None, n) for n in range(received)] + [("dequeue?", None, None)] * unanswered
     run = run_of_steps("queue", *successful_steps("enqueue", 0, 1, 2), *dequeues, ("dequeue!", None, None))
@@ -219,6 +221,11 @@ def test_a_lag_that_later_writes_can_hide_is_a_lower_bound(workload, f, values):
     run = run_of_steps(workload, *steps).fault(0, 250, "partition")
     assert measure(run, "convergence-time") == at_least(0.19 if workload == "g-counter" else 0.09)
     assert measure(run, "convergence-time", phase="after") == 0.05
+
+
+def test_a_low_final_sum_proves_only_the_lag_of_the_newest_increment():
+    run = run_of_steps("g-counter", ("add", 5, 5), ("read", None, 5), ("add", 1, 1), ("read!", None, 5))
+    assert measure(run, "convergence-time") == at_least(0.09)  # From 210 ms to 300 ms.
 
 
 def test_a_longer_lag_does_not_hide_a_write_that_never_arrives():

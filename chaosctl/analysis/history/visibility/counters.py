@@ -55,6 +55,7 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
         all_writes = [write for write in writes if write.key == key]
         increments_by_key[key] = _Increments(all_writes, acknowledged_writes)
 
+    lost: set[Write] = set()
     is_exact = True
     for read in reads:
         increments = increments_by_key.get(read.key)
@@ -65,13 +66,16 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
         if not gap:
             continue
 
-        read.missed = increments.guess_missed(read.call, gap)
+        # A sum does not say which increments it lacks. We guess in favour of the system: the newest have waited for the
+        # shortest time, and the largest explain a loss with the fewest. So both metrics are lower bounds.
+        newest_first = acknowledged_before(increments.acknowledged, read.call)[::-1]
+        read.missed = list(_take_until_filled(gap, newest_first))
         if read.missed:
             read.oldest_hidden = increments.acknowledged[0]  # The sum may lack any increment, even the very first.
         if read.call.invoked.final:
+            lost.update(_take_until_filled(gap, sorted(newest_first, key=lambda write: -abs(write.value))))
             is_exact = False
 
-    lost = {write for read in reads if read.call.invoked.final for write in read.missed}
     return Visibility(writes, reads, lost, is_exact, is_guess=True)
 
 
@@ -95,18 +99,6 @@ class _Increments:
         highest = self._acknowledged_totals.negative[required_count] + self._invoked_totals.positive[possible_count]
         nearest_valid = min(max(total, lowest), highest)
         return nearest_valid - total
-
-    def guess_missed(self, read: Call, gap: int) -> list[Write]:
-        """Return acknowledged increments that add up to at least the gap.
-
-        A sum does not say which increments it lacks, so we must guess. During the run we take the newest, which most
-        likely have not reached the node yet. For a final read we take the largest. That explains the gap with the
-        fewest increments, so the number of lost writes is a lower bound.
-        """
-        candidates = acknowledged_before(self.acknowledged, read)
-        if read.invoked.final:
-            candidates.sort(key=lambda write: abs(write.value))
-        return list(_take_until_filled(gap, reversed(candidates)))
 
 
 class _RunningTotals:

@@ -34,8 +34,8 @@ def compare_queue(recording: Recording) -> Visibility:
     A dequeue that finds nothing misses the messages that were waiting during all of it. A message is lost if it was
     waiting at the last such dequeue, and never came out.
 
-    A dequeue without an answer may have taken a message, and we do not know which. So two of them explain up to two
-    absent messages. If three are absent, all three count, because we cannot tell which of them were taken.
+    A dequeue without an answer may have taken a message, and we do not know which. So two of them excuse the two
+    oldest absent messages, and the count of the others is a lower bound.
     """
     writes = [Write(call, ONLY_KEY, hashable(call.invoked.value)) for call in successful_calls(recording, "enqueue")]
     answers = successful_calls(recording, "dequeue")
@@ -44,9 +44,8 @@ def compare_queue(recording: Recording) -> Visibility:
     last_waiting = _mark_missed([read for read in reads if not read.values], writes, dequeues)
 
     never_dequeued = {write for write in writes if not dequeues.has_returned(write)}
-    lost = never_dequeued.intersection(last_waiting)
-    if len(lost) <= dequeues.unanswered_count:
-        lost = set()
+    absent = sorted(never_dequeued.intersection(last_waiting), key=lambda write: write.ack_index)
+    lost = set(absent[dequeues.unanswered_count :])
     # Any other message that never came out may be lost too, or may still be in the queue.
     return Visibility(writes, reads, lost, is_exact=lost == never_dequeued)
 
