@@ -50,3 +50,18 @@ def test_a_counter_does_not_show_which_writes_it_lacks():
     assert "after pause" not in result.why
     lost = [run.metric("lost-writes", phase=phase) for phase in ("all", "before", "after")]
     assert [(each.value, each.is_lower_bound) for each in lost] == [(1, True), (0, True), (0, True)]
+
+
+def test_the_fault_before_the_first_empty_dequeue_is_blamed():
+    run = RunBuilder(is_stepwise=True, workload="queue").call(100, 5, f="enqueue", value=1)
+    run.call(3700, 5, f="dequeue", value=None).call(5700, 5, f="dequeue", value=None)
+    assert judge_check("total-queue", end_steps(run).recording).why.endswith("The damage appeared after crash.")
+
+
+def test_the_fault_before_a_refused_release_is_blamed():
+    run = RunBuilder(is_stepwise=True, workload="lock")
+    run.call(100, 5, f="acquire", value={"owner": "a"}).call(200, 5, f="release", value={"owner": "a"})
+    run.call(2500, 5, f="acquire", value={"owner": "b"})
+    run.call(3700, 5, "fail:precondition-failed", f="release", value={"owner": "b"})
+    run.recording.operations[-1].refused = True
+    assert judge_check("mutual-exclusion", end_steps(run).recording).why.endswith("The damage appeared after crash.")

@@ -47,11 +47,8 @@ class MutualExclusion:
         if len(grants) < 2:
             return too_few_operations(recording, "Nothing was compared: fewer than two acquires succeeded.")
 
-        return (
-            _find_two_holders(grants, releases, lease_ns)
-            or _find_forgotten_holder(grants, releases, lease_ns)
-            or passed("No two owners held the lock at the same time.", owners=len(grants))
-        )
+        violation = _find_two_holders(grants, releases, lease_ns) or _find_forgotten_holder(grants, releases, lease_ns)
+        return violation or passed("No two owners held the lock at the same time.", owners=len(grants))
 
 
 class FreeLockGranted:
@@ -173,7 +170,8 @@ def _find_forgotten_holder(grants: list[Call], releases: dict[str, Call], lease_
         earliest_expiry_ns = grant.invoked.time + lease_ns
         if release and release.outcome == "fail" and release.last.time < earliest_expiry_ns:
             why = f"{_owner(grant)} held the lock, but {release.last.node} refused its release: {release.error}."
-            return violated(why, _grant_evidence(grant))
+            refusal = operation_evidence(release.last, f"{release.last.node} refused the release")
+            return violated(why, _grant_evidence(grant), refusal)
     return None
 
 

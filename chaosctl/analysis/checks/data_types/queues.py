@@ -337,17 +337,21 @@ def _report_invented(received: _Received) -> CheckResult:
 
 
 def _report_lost(tally: Tally) -> CheckResult:
-    """Report the lost messages of all queues, with evidence from the first."""
+    """Report the lost messages of all queues. The evidence ends where the first queue first lacked one."""
+    why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
+    if excused := sum(queue.unanswered_dequeue_count for queue in tally.lossy_queues):
+        why += f" Unanswered dequeues can have taken only {excused}."
+
     queue = tally.lossy_queues[0]
+    absent = sorted(queue.missing_from_empty_queue, key=lambda call: call.last.index)
+    lost = absent[queue.unanswered_dequeue_count :]  # Those dequeues may have taken the oldest.
+    empty = next(call for call in queue.empty_dequeues if call.invoked.index > lost[0].last.index)
     evidence = [
         operation_evidence(call.last, f"{caller_name(call)} sent {value_text(call.invoked.value)}: ok")
-        for call in queue.missing_from_empty_queue[:MAX_EXAMPLES]
+        for call in lost[:MAX_EXAMPLES]
+        if call.last.index < empty.invoked.index
     ]
-    last_empty = max(queue.empty_dequeues, key=lambda call: call.invoked.index)
-    why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
-    return violated(
-        why, *evidence, operation_evidence(last_empty.last, f"{caller_name(last_empty)} found the queue empty")
-    )
+    return violated(why, *evidence, operation_evidence(empty.last, f"{caller_name(empty)} found the queue empty"))
 
 
 def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
