@@ -152,10 +152,11 @@ def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
         return ""  # The fault was active while it waited for its messages. That does not say when it hit them.
 
     start = time_text(fault.start_ns)
-    end = time_text(fault.end_ns)
+    end_ns = min(fault.end_ns, fault.row.resume_ns)
+    end = time_text(end_ns)
     if fault.row.kind in ("crash", "command") or start == end:
         return f" at {start}"
-    if fault.end_ns >= run_end_ns:
+    if end_ns >= run_end_ns:
         return f" from {start} to the end of the run"
     return f" from {start} to {end}"
 

@@ -71,7 +71,7 @@ class Notes:
                 text = printable(style.start_words + circumstances_of(row, [event.row for event in scene.events]))
                 yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.kind, rank=rank)
             else:
-                text = "isolation ends" if fault.row.resume_ns < row.time else style.end_words
+                text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
                 yield Note(time_ns=row.time, lifelines=targets, text=text, kind="recovery", rank=rank)
         elif is_start:
             text = describe_fault(row, self._info.nodes)
