@@ -1,4 +1,4 @@
-"""Takes a new copy of a scenario through its steps, up to the request under test, and afterwards to its end.
+"""Takes one run of a scenario's command, a *copy*, up to the request under test, and afterwards to its end.
 
 A *step* is a request that may write, or several requests that the scenario sends at the same time. Each request of a
 step is a *target*. A GET that comes alone is passed on at once and is no step, so a scenario may poll.
@@ -61,11 +61,11 @@ class Target:
     warm_up_samples: list[Sample] = field(default_factory=list)
     """Its samples from whole runs of the scenario."""
     samples: dict[Way, list[Sample]] = field(default_factory=dict)
-    """In these it comes first. For most targets, those of "once" begin with the `warm_up_samples`."""
+    """By way, the samples in which this request was sent first. For most targets, "once" begins with the warm-up."""
     commits: list[MessageKind] = field(default_factory=list)
     """The lasting changes that it usually asks for or gets confirmed, in their order."""
     work: list[MessageKind] = field(default_factory=list)
-    """Those of them that a trial can see the results of. A job that only fills a search index is not waited for."""
+    """The `commits` whose results a trial can see, and so waits for. A job that only fills a search index is none."""
     is_async: bool = False
     """Whether some of that work is done after its answer, or in a worker."""
 
@@ -121,6 +121,7 @@ class Walk:
         self.has_met_error = False
         """Whether a request that was passed on has got a server error, or no answer."""
         self.step_count = 0
+        """How many steps `next_step` has returned. So the current step has the number `step_count - 1`."""
         self.requests: list[Request] = []
         """Those of the step at which `go_to` has stopped."""
         self._scenario = scenario
@@ -143,7 +144,8 @@ class Walk:
             self.requests = await self.next_step()
             if not _fit(self.requests, step):
                 raise Diverged(f"the scenario did not get as far as {target.name}")
-            for earlier in step[:first_position] if target in step else step:
+            earlier_targets = step[:first_position] if target in step else step
+            for earlier in earlier_targets:
                 answer = await self.pass_on(self.requests[earlier.position], earlier, work_timeout_ns=work_timeout_ns)
                 if answer.status != earlier.usual_answer.status:
                     raise Diverged(f"{earlier.name} got {answer.status}", is_refusal=answer.row.refused)
@@ -215,7 +217,7 @@ class Walk:
         return sorted(requests, key=lambda each: (each.name, each.http and (each.http.target, each.http.body)))
 
     async def _wait_until_idle(self, copy: Copy) -> None:
-        """Wait until the scenario only waits. A fixed time would split its requests on a busy machine."""
+        """Wait until the copy stops sending. A fixed time would split its requests on a busy machine."""
         clock = self._client.clock
         busy_ns = clock.now_ns()
         count = len(copy.requests)

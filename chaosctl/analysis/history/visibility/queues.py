@@ -34,8 +34,8 @@ def compare_queue(recording: Recording) -> Visibility:
     A dequeue that finds nothing misses the messages that were waiting during all of it. A message is lost if it was
     waiting at the last such dequeue, and never came out.
 
-    A dequeue without an answer may have taken a message, and we do not know which. So two of them excuse the two
-    oldest absent messages, and the count of the others is a lower bound.
+    A dequeue without an answer may have taken a message, and we do not know which. So each of them excuses one
+    absent message, the oldest first, and the count of the others is a lower bound.
     """
     writes = [Write(call, ONLY_KEY, hashable(call.invoked.value)) for call in successful_calls(recording, "enqueue")]
     answers = successful_calls(recording, "dequeue")
