@@ -13,10 +13,11 @@ import uuid
 from pathlib import Path
 
 import pytest
+import trio
 
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
-from chaosctl.support.errors import RunError
+from chaosctl.support.errors import MissingRequirement, RunError
 from chaosctl.support.units import NS_PER_S
 from tests.conftest import IS_FULL
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
@@ -266,8 +267,8 @@ http.server.BaseHTTPRequestHandler.do_POST = install
 """
 
 
-@pytest.mark.conformance
-def test_the_setup_runs_once_and_outlasts_a_power_cut(tmp_path):
+@pytest.mark.thorough
+def test_the_setup_runs_once_and_outlasts_a_power_cut(run_example, tmp_path):
     log = tmp_path / "log"
     (tmp_path / "store.py").write_text(INSTALLED_STORE + WRAPPING_STORE)
     (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
@@ -276,9 +277,9 @@ def test_the_setup_runs_once_and_outlasts_a_power_cut(tmp_path):
         'system.service.setup=[{ post = "/install" }]',
         'faults=[{ kind = "crash", target = "n1", at = "10ms", restart_after = "10ms", disk = "lose-unsynced" }]',
     ]
-    # A run that mounts disks needs a process of its own.
-    command = [sys.executable, "-m", "chaosctl", "run", "store.toml", *(f"--set={text}" for text in overrides)]
-    process = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    if "a power cut needs" in process.stderr:
-        pytest.skip(process.stderr)
+    trio.run(trio.to_thread.run_sync, print)  # Like an earlier run, this leaves a thread that sees none of the disks.
+    try:
+        run_example(tmp_path / "store.toml", *overrides)
+    except MissingRequirement as missing:  # A container may forbid to mount disks.
+        pytest.skip(str(missing))
     assert log.read_text().splitlines() == ["start with nothing", "setup", "start with settings"]

@@ -4,6 +4,7 @@ Services talk through sockets, and not through the router, so a *carrier* must p
 them and may be wrong, so a preflight tries them first.
 """
 
+import os
 from typing import TYPE_CHECKING
 
 import trio
@@ -59,7 +60,11 @@ class ServiceDeployment(Deployment):
         await super().start()
         members = self.parts.members
         for folder in filter(can_lose_power, map(members.data_directory, members.names)):
-            await trio.to_thread.run_sync(sync_disk, folder)
+            folder_fd = os.open(folder, os.O_RDONLY)
+            try:
+                await trio.to_thread.run_sync(sync_disk, folder_fd)
+            finally:
+                os.close(folder_fd)
 
     async def prepare_start(self, ready_nodes: list[str]) -> None:
         await self._carrier.prepare_start(ready_nodes)

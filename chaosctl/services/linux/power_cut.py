@@ -64,15 +64,20 @@ def can_lose_power(folder: Path) -> bool:
     return folder.with_name(BACKING_STORE_NAME).exists()
 
 
-def sync_disk(folder: Path) -> None:
-    """Sync all that a node has written to its disk."""
-    for path in (*folder.rglob("*"), folder):
-        with suppress(OSError):  # The path may be a socket, or the running node may have deleted it.
-            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+def sync_disk(folder_fd: int) -> None:
+    """Sync all that a node has written to its disk. Blocks.
+
+    Open the folder in the thread that mounted the disk. Older threads are in another mount namespace, and would find
+    an empty folder under its path.
+    """
+    for _, _, names, parent_fd in os.fwalk(dir_fd=folder_fd):
+        for name in (*names, "."):
+            with suppress(OSError):  # It may be a socket, or the running node may have deleted it.
+                descriptor = os.open(name, os.O_RDONLY | os.O_NONBLOCK, dir_fd=parent_fd)
+                try:
+                    os.fsync(descriptor)
+                finally:
+                    os.close(descriptor)
 
 
 def cut_power(folder: Path) -> None:
