@@ -95,7 +95,8 @@ class Observed:
         An end before the start gives an empty interval, as when a node was already suspected before it crashed.
         """
         if end_ns is None:
-            return Interval(start_ns, max(start_ns, self.phases.end_ns), is_open=True)
+            began_in_grace = start_ns > self.phases.duration_ns
+            return Interval(start_ns, max(start_ns, self.phases.end_ns), is_open=True, began_in_grace=began_in_grace)
         return Interval(start_ns, max(start_ns, end_ns))
 
     def events(self, *names: str) -> list[EventRow]:
@@ -109,6 +110,8 @@ class Interval(NamedTuple):
     start_ns: int
     end_ns: int
     is_open: bool = False
+    began_in_grace: bool = False
+    """For an open one: it began after all faults, so it may be ordinary work that the end of the run has cut off."""
 
     @property
     def seconds(self) -> float:
@@ -121,7 +124,7 @@ class Interval(NamedTuple):
         end_ns = min(end_ns, self.end_ns)
         if start_ns >= end_ns:
             return Interval(start_ns, start_ns)
-        return Interval(start_ns, end_ns, self.is_open)
+        return self._replace(start_ns=start_ns, end_ns=end_ns)
 
 
 class Observation(NamedTuple):
@@ -136,12 +139,12 @@ def longest_duration(
 ) -> MeasuredValue:
     """Return the length of the longest interval in seconds. There must be at least one.
 
-    An open interval may outlast all others, however short it is so far. The value is then marked as a lower bound.
-    `phase`, `node` and `extra` only label the value. They do not select intervals.
+    The value is a lower bound if the longest is open, or if a shorter one has stayed open for the whole grace period
+    and so may outlast it. `phase`, `node` and `extra` only label the value. They do not select intervals.
     """
     longest_s = max(interval.seconds for interval in intervals)
     value = MeasuredValue(longest_s, samples=len(intervals), phase=phase, node=node, extra=extra)
-    if any(interval.is_open for interval in intervals):
+    if any(each.is_open and (each.seconds == longest_s or not each.began_in_grace) for each in intervals):
         value.mark_as_lower_bound()
     return value
 

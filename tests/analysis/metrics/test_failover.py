@@ -7,7 +7,7 @@ the run, the time is a lower bound. n1 leads from the start. Times are in ms, an
 import pytest
 
 from tests.analysis.metrics.leaders import CRASH_MS, SECOND_LEADER, Election, with_crash, with_leaders
-from tests.analysis.metrics.run_builder import END_MS
+from tests.analysis.metrics.run_builder import END_MS, GRACE_MS
 
 
 def test_takeover_lasts_from_the_leaders_crash_to_the_next_leader():
@@ -26,9 +26,9 @@ def test_unfinished_takeover_is_a_lower_bound():
 
 
 def test_unfinished_takeover_may_outlast_a_longer_one_that_finished():
-    run = with_crash(with_leaders(Election(1900, "n2", term=2)), at_ms=1000, node="n1", until_ms=1500)
-    metric = with_crash(run, at_ms=END_MS - 100, node="n2", until_ms=END_MS).metric("takeover-time")
-    assert (metric.value, metric.is_lower_bound) == (pytest.approx(0.9), True)
+    run = with_crash(with_leaders(Election(6000, "n2", term=2)), at_ms=1000, node="n1", until_ms=1500)
+    metric = with_crash(run, at_ms=END_MS - GRACE_MS - 100, node="n2", until_ms=END_MS).metric("takeover-time")
+    assert (metric.value, metric.is_lower_bound) == (pytest.approx(5), True)
 
 
 def test_no_takeover_if_the_leader_outlasts_its_pause():

@@ -6,7 +6,7 @@ a part of g, and also dirty if that part is compensated later. Times are in ms.
 
 import pytest
 
-from tests.analysis.metrics.run_builder import END_MS, RunBuilder
+from tests.analysis.metrics.run_builder import END_MS, GRACE_MS, RunBuilder
 
 TWO_STEPS = [(1000, "n1", "g"), (1400, "n2", "g")]
 COMPENSATED = [(1000, "n1", "g"), (1400, "n1", "g/back")]
@@ -96,12 +96,11 @@ def test_unresolved_doubt_lasts_at_least_to_the_end():
     assert (metric.value, metric.is_lower_bound) == (9.0, True)
 
 
-def test_unresolved_doubt_may_outlast_a_longer_one_that_was_resolved():
-    run = participant_run(
-        (0, "n1", "prepared", "a"), (500, "n1", "committed", "a"), (END_MS - 10, "n1", "prepared", "b")
-    )
-    metric = run.metric("in-doubt-time")
-    assert (metric.value, metric.is_lower_bound) == (0.5, True)
+@pytest.mark.parametrize(("prepared_ms", "is_lower_bound"), [(END_MS - GRACE_MS - 10, True), (END_MS - 10, False)])
+def test_unresolved_doubt_may_outlast_a_longer_one_unless_it_has_just_begun(prepared_ms, is_lower_bound):
+    run = participant_run((0, "n1", "prepared", "a"), (5000, "n1", "committed", "a"))
+    metric = run.event(prepared_ms, "n1", "prepared", gid="b", effects={}).metric("in-doubt-time")
+    assert (metric.value, metric.is_lower_bound) == (5.0, is_lower_bound)
 
 
 def test_abort_rate_counts_each_transaction_once():
