@@ -596,7 +596,7 @@ APPLICATION_WORKLOAD = "application"
 class WorkloadTable(TableWithOptions):
     """What the clients do. With a script, they do only that.
 
-    The options of a `kind` go into `[workload.options]`.
+    The options of a workload go into `[workload.options]`.
     """
 
     kind: str | None = None

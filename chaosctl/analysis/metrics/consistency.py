@@ -51,7 +51,7 @@ class LostWrites:
 
     A write belongs to the phase of its acknowledgement. The count is a lower bound (`at_least`) if a node answered no
     final read, if a counter is wrong, or if a value that reads had missed was overwritten. Sets show every loss.
-    A counter does not show which writes it lacks, so they count only for the whole run.
+    A counter does not show which writes it lacks, so these count for the whole run, and in no phase.
     """
 
     depends_on_time: ClassVar[bool] = False
@@ -181,7 +181,7 @@ class Losses(NamedTuple):
     samples: int
     is_lower_bound: bool = False
     unidentified: int = 0
-    """How many more are lost, of which the run does not show which ones."""
+    """The number of further lost writes. The run does not show which ones they are."""
 
 
 def lost_writes(recording: Recording) -> Losses:

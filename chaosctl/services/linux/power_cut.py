@@ -189,7 +189,9 @@ def _fuse_disk(folder: Path) -> Iterator[None]:
         while not folder.is_mount():
             if time.monotonic() > deadline:
                 process.kill()
-                raise MissingRequirement(f"a power cut needs root, or FUSE, which hung for {FUSE_MOUNT_TIMEOUT_S} s.")
+                raise MissingRequirement(
+                    f"a power cut needs root, or FUSE. FUSE did not mount within {FUSE_MOUNT_TIMEOUT_S} s."
+                )
             if process.poll() is not None:
                 stderr = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
                 raise MissingRequirement(

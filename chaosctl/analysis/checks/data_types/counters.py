@@ -100,7 +100,7 @@ def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], read
 
     for read in finals:
         if read.result not in possible_sums:
-            alternatives = ", and no choice of indeterminate adds explains the difference" if optional else ""
+            alternatives = ", and the indeterminate adds cannot explain the difference" if optional else ""
             node = responder_name(read)
             why = f"{node} returned {read.result}, but the acknowledged adds sum up to {total}{alternatives}."
             evidence = operation_evidence(read.last, f"{node} answered {read.result}")

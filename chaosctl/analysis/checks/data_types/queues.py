@@ -101,7 +101,7 @@ class _Received(NamedTuple):
 
 
 class _Duplicate(NamedTuple):
-    """A message that more than the `allowed` number of `dequeues` returned. They are in order of their answers."""
+    """A message that came out more than `allowed` times. Its `dequeues` are in the order of their answers."""
 
     message: Hashable
     dequeues: list[Call]
@@ -340,7 +340,7 @@ def _report_lost(tally: Tally) -> CheckResult:
     """Report the lost messages of all queues. The evidence ends where the first queue first lacked one."""
     why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
     if excused := sum(queue.unanswered_dequeue_count for queue in tally.lossy_queues):
-        why += f" Unanswered dequeues can have taken only {excused}."
+        why += f" Unanswered dequeues explain at most {excused} of them."
 
     queue = tally.lossy_queues[0]
     absent = sorted(queue.missing_from_empty_queue, key=lambda call: call.last.index)

@@ -35,7 +35,7 @@ FORMAT_VERSION = 1
 """The version of the folder's layout, stored as `format` in run.json."""
 
 SCHEMA_VERSION = 1
-"""Of the JSON that commands print. It rises when a key is removed or changes its meaning, not when one is added."""
+"""The version of the JSON that commands print. It rises when a key is removed or changes its meaning."""
 
 EXPERIMENT_FILE = "experiment.toml"
 RUN_FILE = "run.json"
