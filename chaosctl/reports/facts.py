@@ -4,7 +4,7 @@
     1.000 s  n2 (leader) crashes
     1.000 s  clients are not served for 120 ms
     1.103 s  n4 leads (term 2)
-    1.131 s  clients are served again
+    1.131 s  80 % of operations are served until 2.000 s
     2.000 s  n2 restarts
 
 Each line is true on its own, and can be recomputed from the files of the run. No line says that one fact caused
@@ -14,6 +14,7 @@ another. All text is printable, but not yet escaped for HTML or Markdown.
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator
+from math import floor
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -26,6 +27,7 @@ from chaosctl.analysis.history.phases import Side
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import Outage, outages_of
 from chaosctl.reports.commands import run_argument
@@ -155,23 +157,39 @@ def _leaders(recording: Recording) -> Iterator[Fact]:
 
 
 def _outages(recording: Recording) -> Iterator[Fact]:
-    """Yield the start of each outage that is worth a line, and the first answer after it."""
+    """Yield each outage that is worth a line with the first answer after it, and each degraded period."""
+    demand = demand_of(recording)
+    outages = _worst_outages(recording)
+    periods = degraded_periods(demand, outages)
+    for period in periods:
+        subject = f'"{period.f}" operations' if period.f else "operations"
+        subject += f" at {_side_text(recording, period.side)}" if period.side else ""
+        share = f"{floor(period.served_share * 100)} %"
+        yield Fact(period.start_ns, f"{share} of {subject} are served until {time_text(period.end_ns)}")
+
     answers: dict[Fact, None] = {}  # An ordered set: an outage that spans several partitions ends only once.
-    for outage in _worst_outages(recording):
+    for outage in outages:
+        overlapping = [period for period in periods if period.has_nodes_of(outage)]
+        if any(period.start_ns <= outage.start_ns < period.end_ns for period in overlapping):
+            continue  # It is a chance streak.
         if outage.only_call is not None:  # One operation says nothing about the other nodes or operations.
             invoked = outage.only_call.invoked
             yield Fact(outage.start_ns, f'one "{invoked.f}" operation at {invoked.node} is not served')
             continue
         subject = f'"{outage.f}" operations' if outage.f else "clients"
         if outage.side:
-            nodes = [node for node in recording.info.nodes if node in outage.side.nodes]
-            subject += f" {'at' if outage.f else 'of'} {name_nodes(nodes)}"
+            subject += f" {'at' if outage.f else 'of'} {_side_text(recording, outage.side)}"
         yield Fact(outage.start_ns, f"{subject} are not served for {span_text(outage.seconds)}")
-        if outage.next_answer_ns is not None:
+        answer_ns = outage.next_answer_ns
+        if answer_ns is not None and not any(period.start_ns <= answer_ns < period.end_ns for period in overlapping):
             # If clients were idle after the outage, the system may have been back before this answer.
-            verb = "are served again" if outage.next_answer_ns == outage.end_ns else "get their next answer"
-            answers[Fact(outage.next_answer_ns, f"{subject} {verb}")] = None
+            verb = "are served again" if answer_ns == outage.end_ns else "get their next answer"
+            answers[Fact(answer_ns, f"{subject} {verb}")] = None
     yield from answers
+
+
+def _side_text(recording: Recording, side: Side) -> str:
+    return name_nodes([node for node in recording.info.nodes if node in side.nodes])
 
 
 def _worst_outages(recording: Recording) -> list[Outage]:

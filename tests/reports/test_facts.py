@@ -7,6 +7,7 @@ with times in milliseconds, for what the built-in experiments do not show.
 import gzip
 import io
 import json
+import random
 import re
 from collections import Counter
 
@@ -143,6 +144,19 @@ class Files:
             last_failure = max((min(call["end"], next_answer) for call in failed if call["due"] >= time), default=time)
             assert length >= 0.994 * (last_failure - time)
 
+    def check_share(self, start, end, f, nodes, percent):
+        """Check "55 % are served until". Operations under way at either end may count on the other side of it."""
+        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["node"] in nodes)]
+        fault_ends = [row["time"] for row in self.faults if row["phase"] == "healed"]
+        due = [call for call in calls if start <= call["due"] < end]
+        unsure = [
+            call for call in calls if any(call["due"] <= edge <= call["end"] for edge in (start, end, *fault_ends))
+        ]
+        served = sum(bool(call.get("is_in_time")) for call in due)
+        assert 0 <= percent < 100
+        if not self.info.get("is_closed_loop"):  # Without a rate, operations weigh as much as they took.
+            assert percent / 100 == pytest.approx(served / len(due), abs=0.01 + (1 + len(unsure)) / len(due))
+
     def check_lost_writes(self, time, count):
         lost = json.loads((self.folder / "metrics.json").read_text())["lost-writes"]["values"]
         assert count == next(value["value"] for value in lost if value["phase"] == "all")
@@ -174,6 +188,9 @@ def check_every_line(folder):
             f, nodes, number, unit = match.groups()
             length = number and float(number) * {"ms": 1e6, "s": 1e9}[unit]
             files.check_outage(time, f, nodes and re.split(", | and ", nodes), length)
+        elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? are served until (\S+) s', text):
+            percent, f, nodes, until = match.groups()
+            files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(percent))
         elif match := re.fullmatch(r'one "(.+)" operation at (.+) is not served', text):
             calls = [call for call in files.calls if (call["f"], call["node"]) == match.groups()]
             assert any(call["due"] <= time <= call["end"] for call in calls)
@@ -187,7 +204,7 @@ def check_every_line(folder):
             assert (time, node, "discarded") in [(row["time"], row["node"], row["event"]) for row in files.events]
     outages = json.loads((folder / "metrics.json").read_text()).get("longest-unavailability", {"values": []})["values"]
     longest_s = max((value["value"] for value in outages if not value["node"]), default=0)
-    assert longest_s < 0.1 or any(" not served" in text for _, text in facts)
+    assert longest_s < 0.1 or any(re.search(" not served|served until", text) for _, text in facts)
     return [text for _, text in facts]
 
 
@@ -256,6 +273,37 @@ def test_outage_of_one_operation_on_one_side_names_both(store):
         "2000 the partition heals",
         '2002 "write" operations at n3 get their next answer',
     ]
+
+
+def degraded(fails):
+    """Return a run with an operation every 20 ms, and a crash of n1 from 1000 to 2500 ms."""
+    builder = RunBuilder().fault(1000, 2500, "crash", targets=["n1"])
+    for at_ms in range(0, 3000, 20):
+        builder.call(at_ms, 2, "fail" if fails(at_ms) else "ok")
+    return builder
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_chance_streaks_are_told_as_one_degraded_period(store, seed):
+    failing = set(random.Random(seed).sample(range(1000, 2500, 20), 45))  # Of 75.
+    assert lines_of(store(degraded(failing.__contains__), PASS)) == [
+        "1000 n1 crashes",
+        "1000 40 % of operations are served until 2.500 s",
+        "2500 n1 restarts",
+    ]
+
+
+def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):
+    builder = degraded(lambda at_ms: 1000 <= at_ms < 1500 or (1500 <= at_ms < 2500 and at_ms % 100 == 60))
+    assert lines_of(store(builder, PASS))[1:3] == [
+        "1000 clients are not served for 482 ms",
+        "1482 80 % of operations are served until 2.500 s",
+    ]
+
+
+def test_outage_that_starts_at_the_end_of_a_degraded_period_is_no_chance(store):
+    builder = degraded(lambda at_ms: 2480 <= at_ms < 2900 or (1000 <= at_ms < 2480 and at_ms % 100 == 20))
+    assert "2480 clients are not served for 402 ms" in lines_of(store(builder, PASS))
 
 
 def test_node_restarts_only_after_its_last_crash(store):
