@@ -20,7 +20,7 @@ from typing import Any
 import msgspec
 from write_findings import ROOT, repeat_all, write
 
-from chaosctl.analysis.history.files.folder import safe_name
+from chaosctl.support.text import safe_name
 
 FOLDER = ROOT / "examples" / "findings"
 TABLE = re.compile(r"(?<=<!-- application findings -->\n)(?:\|.*\n)*(?=<!-- end -->)")

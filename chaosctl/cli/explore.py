@@ -11,7 +11,7 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, safe_join, safe_name
+from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, safe_join
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
@@ -31,6 +31,7 @@ from chaosctl.search.explore import explore as explore_schedules
 from chaosctl.search.explore.schedule_job import try_schedule
 from chaosctl.search.pool import simulation_pool
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import safe_name
 
 
 def explore(

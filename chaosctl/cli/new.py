@@ -14,11 +14,11 @@ from chaosctl.experiment.compose.starter import STARTER_ADVICE, STARTER_FILE, co
 from chaosctl.experiment.starter import EXAMPLES, starter
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.schema import schema
-from chaosctl.experiment.validation.tables import NAME_SYNTAX
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import catalogue, load_workload
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import safe_name
 
 USAGE_EXAMPLES = """\
   chaosctl new service                 an HTTP service with three nodes
@@ -75,7 +75,7 @@ def new(
 
 def _experiment_text(path: Path, pattern_name: str) -> str:
     """Return the starter file for a pattern. Raises BadInput if the file's name or the pattern is invalid."""
-    if not NAME_SYNTAX.fullmatch(path.stem):
+    if path.stem != safe_name(path.stem):
         raise BadInput(f"{path}: a name consists of letters, digits and hyphens.")
     if pattern_name not in catalogue().patterns:
         raise BadInput(f"--pattern: {unknown_name_text('pattern', pattern_name, catalogue().patterns)}")

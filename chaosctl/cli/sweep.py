@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.folder import safe_join, safe_name
+from chaosctl.analysis.history.files.folder import safe_join
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
@@ -29,6 +29,7 @@ from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_see
 from chaosctl.search.sweep import SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import safe_name
 
 DEFAULT_SIMULATED_SEEDS = 100
 DEFAULT_REAL_SEEDS = 10

@@ -1,7 +1,7 @@
-"""Suggests the closest valid name for a misspelt one, and builds the related phrases of error messages."""
+"""Suggests the valid name for a misspelt one or a synonym, and builds the related phrases of error messages."""
 
 import difflib
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from chaosctl.experiment.values import short_toml_text
 
@@ -11,13 +11,60 @@ MIN_SIMILARITY = 0.65
 MIN_SUBSTRING_CHARS = 3
 """A shorter word is part of a name only by chance."""
 
-MAX_LISTED_NAMES = 16
+MAX_LISTED_NAMES = 24
 """If no name is close, a message lists the valid ones, unless there are more than this."""
 
 
-def unknown_name_text(noun: str, word: str, names: Sequence[str]) -> str:
-    """Return a message such as `unknown fault "partion". Did you mean "partition"?`."""
+SYNONYMS = {
+    # Patterns.
+    "two-phase-commit": "2pc xa two-phase 两阶段提交",
+    "tcc": "try-confirm-cancel",
+    "outbox": "local-message-table message-table 本地消息表",
+    "message-transaction": "transactional-message half-message rocketmq mq 消息事务",
+    "leader-workers": "hot-standby cold-standby standby master-worker master-workers",
+    "primary-backup": "master-slave primary-replica leader-follower",
+    "orders": "base",
+    "eventual": "ap dynamo gossip crdt",
+    "multi-paxos": "cp",
+    "split-brain": "脑裂",
+    # Roles and targets.
+    "transaction-manager": "coordinator tm",
+    "orchestrator": "coordinator",
+    "resource-manager": "participant cohort rm",
+    "leader": "master primary coordinator",
+    # Faults.
+    "crash": "kill stop restart down",
+    "partition": "split isolate netsplit blackhole",
+    "delay": "latency slow lag",
+    "loss": "drop packet-loss",
+    "pause": "freeze hang suspend gc",
+    "clock": "skew drift",
+    # Keys.
+    "kind": "type fault action",
+    "target": "node nodes",
+    "groups": "sides partitions between",
+    "at": "start start-at time",
+    "duration": "for length heal-after recover-after lasts",
+    "amount": "delay by extra",
+    "latency": "delay",
+    "probability": "rate loss chance percent",
+    "rate": "rps qps tps ops-per-second",
+    "clients": "concurrency users vus",
+    "nodes": "size replicas servers count",
+    "verdict": "result outcome",
+    "metric": "name",
+}
+"""What textbooks and other tools call our names. Such a word is an error too, since one thing has one name."""
+
+
+def unknown_name_text(noun: str, word: str, names: Sequence[str], key: str = "") -> str:
+    """Return a message such as `unknown fault "partion". Did you mean "partition"?`.
+
+    If the word is the value of `key` and a synonym, the message gives the line to write.
+    """
     hint = suggestion(word, names) if names else f" There is no {noun}."
+    if key and (name := synonym_of(word, names)):
+        hint = f' Write {key} = "{name}".'
     return f"unknown {noun} {short_toml_text(word)}.{hint}"
 
 
@@ -30,12 +77,14 @@ def suggestion(word: str, names: Sequence[str]) -> str:
 
 
 def nearest_name(word: str, names: Iterable[str]) -> str | None:
-    """Return the most similar name, or else the only one that contains `word` or is part of it, or None.
+    """Return a synonym, or else the most similar name, or the only one that contains `word` or is part of it, or None.
 
     Case and the difference between `_` and `-` are ignored.
     """
     normalized_word = _normalize(word)
     originals = {_normalize(name): name for name in names}
+    if normalized_word not in originals and (synonym := synonym_of(word, originals.values())):
+        return synonym
     close_matches = difflib.get_close_matches(normalized_word, originals, n=1, cutoff=MIN_SIMILARITY)
     if close_matches:
         return originals[close_matches[0]]
@@ -44,6 +93,11 @@ def nearest_name(word: str, names: Iterable[str]) -> str | None:
         return None
     substring_matches = [name for name in originals if normalized_word in name or name in normalized_word]
     return originals[substring_matches[0]] if len(substring_matches) == 1 else None
+
+
+def synonym_of(word: str, names: Collection[str]) -> str | None:
+    """Return the one of `names` that is our term for `word`, or None."""
+    return next((name for name, words in SYNONYMS.items() if name in names and _normalize(word) in words.split()), None)
 
 
 def find_misspelling(word: str, keys: Iterable[str]) -> str | None:

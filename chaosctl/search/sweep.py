@@ -23,7 +23,7 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.analysis.history.files.folder import SCHEMA_VERSION, safe_join, safe_name, write_text
+from chaosctl.analysis.history.files.folder import SCHEMA_VERSION, safe_join, write_text
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
 from chaosctl.analysis.metrics import load, position_in_reports
@@ -36,6 +36,7 @@ from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, rec
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import ExitCode, RunError
+from chaosctl.support.text import safe_name
 
 SEEDS_FILE = "seeds.jsonl"
 

@@ -5,6 +5,7 @@ node's output could control the terminal.
 """
 
 import shlex
+import unicodedata
 from collections.abc import Sequence
 
 import msgspec
@@ -59,3 +60,14 @@ def align_table(rows: Sequence[Sequence[str]]) -> list[str]:
     """Return one line per row, with the first column aligned left and the others right."""
     label_width, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
     return ["  ".join([label.ljust(label_width), *map(str.rjust, cells, widths)]).rstrip() for label, *cells in rows]
+
+
+MAX_NAME_BYTES = 100
+"""Leaves room for a suffix within the 255 bytes of a file name."""
+
+
+def safe_name(name: str) -> str:
+    """Reduce a name to letters and digits of any script, dots, underscores and hyphens, for use as a file name."""
+    spaced = "".join(char if char in "._-" or unicodedata.category(char)[0] in "LMN" else " " for char in name)
+    hyphenated = "-".join(spaced.split()).strip(".-")
+    return hyphenated.encode()[:MAX_NAME_BYTES].decode(errors="ignore") or "unnamed"

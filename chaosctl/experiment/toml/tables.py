@@ -27,7 +27,14 @@ from chaosctl.experiment.model import (
     Table,
     WorkloadTable,
 )
-from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, suggestion, unknown_name_text
+from chaosctl.experiment.suggestions import (
+    find_misspelling,
+    join_names,
+    nearest_name,
+    suggestion,
+    synonym_of,
+    unknown_name_text,
+)
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.toml.type_hints import (
@@ -116,7 +123,7 @@ class TableBuilder:
         elif not isinstance(name, str):
             self.diagnostics.add(tag_path, wrong_type_text(str, (), name))
         else:
-            self.diagnostics.add(tag_path, unknown_name_text(tag.noun, name, tag.names))
+            self.diagnostics.add(tag_path, unknown_name_text(tag.noun, name, tag.names, tag.key))
             closest = nearest_name(name, tag.names)
             if closest is not None:
                 return tag.load_model(closest), {**raw, tag.key: closest}
@@ -282,7 +289,8 @@ class _TableErrorReporter:
             closest = nearest_name(key, valid_keys)
             # A similar name is not always a misspelling. The table may have the similar key too, or this key may be
             # spelt correctly and only stand in the wrong table.
-            if closest is None or closest in corrected or self._belongs_elsewhere(model, key, path):
+            is_misplaced = self._belongs_elsewhere(model, key, path) and not self._is_synonym(key, path, valid_keys)
+            if closest is None or closest in corrected or is_misplaced:
                 self._report_unknown_key(model, key, path, valid_keys)
             else:
                 corrected = self.correct_misspelt_key({**corrected, key: value}, key, closest, path)
@@ -290,7 +298,10 @@ class _TableErrorReporter:
 
     def correct_misspelt_key(self, raw: TomlTable, misspelt_key: str, key: str, path: KeyPath) -> TomlTable:
         """Report a misspelt key and correct it, so that its value is validated too."""
-        problem = f"unknown key {short_toml_text(misspelt_key)}.{suggestion(misspelt_key, [key])}"
+        hint = suggestion(misspelt_key, [key])
+        if synonym_of(misspelt_key, [key]):
+            hint = f" Write {key} = {short_toml_text(raw[misspelt_key])}."
+        problem = f"unknown key {short_toml_text(misspelt_key)}.{hint}"
         self.diagnostics.add((*path, misspelt_key), problem, at_key=True)
         self.diagnostics.misspelling_by_path[*path, key] = misspelt_key
         return {(key if name == misspelt_key else name): value for name, value in raw.items()}
@@ -304,6 +315,8 @@ class _TableErrorReporter:
 
     def _unknown_key_hint(self, model: type[Table], key: str, path: KeyPath, valid_keys: list[str]) -> str:
         """Return a hint with a leading space: the table or fault to which a key belongs, or else the valid keys."""
+        if model is ExpectTable and (metric := key.replace("_", "-")) in self.catalogue.dimensions_by_metric():
+            return f' Write [[expect.thresholds]] with metric = "{metric}", and with min or max.'
         owners = self._tables_with_key(model, key)
         if path and _TOP_LEVEL in owners:
             name = path_text(self.diagnostics.as_written(path))
@@ -329,6 +342,10 @@ class _TableErrorReporter:
         if path and key in Experiment.model_fields:
             return True
         return self._is_option(key, path) or bool(self._fault_kinds_with_key(model, key))
+
+    def _is_synonym(self, key: str, path: KeyPath, valid_keys: list[str]) -> bool:
+        """Return whether a key is another word for a valid one, as `nodes` is for the `target` of a fault."""
+        return synonym_of(key, valid_keys) is not None and not self._is_option(key, path)
 
     def _is_option(self, key: str, path: KeyPath) -> bool:
         """Return whether a key is an option of this table. Then it is misplaced, and not misspelt."""

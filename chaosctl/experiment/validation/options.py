@@ -80,7 +80,7 @@ def _convert(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnos
             return {key: _convert(item_type, item, (*path, key), diagnostics) for key, item in value.items()}
 
     converted = parse_share(value) if any(map(is_share, alternatives)) else value
-    if not _fits(annotation, converted):
+    if not fits(annotation, converted):
         diagnostics.add(path, wrong_type_text(annotation, (), value))
     elif isinstance(converted, int | float) and converted < 0:
         diagnostics.add(path, f"must not be negative, and is {value}.")
@@ -94,12 +94,13 @@ def _convert_duration(annotation: Any, value: object, path: KeyPath, diagnostics
     except ValueError as error:
         diagnostics.add(path, str(error))
         return value
-    if not _fits(annotation, seconds):  # It has the right type and is not negative, so it can only be 0.
+    if not fits(annotation, seconds):  # It has the right type and is not negative, so it can only be 0.
         diagnostics.add(path, "must be more than 0.")
     return seconds
 
 
-def _fits(annotation: Any, value: object) -> bool:
+def fits(annotation: Any, value: object) -> bool:
+    """Return whether a value has the type of an option."""
     try:
         msgspec.convert(value, annotation)
     except msgspec.ValidationError:

@@ -1,13 +1,15 @@
 """The scope of a pattern: its roles, messages, events and points, and whether its options can work together."""
 
+from typing import Any, get_type_hints
+
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import Experiment, FaultTable
+from chaosctl.experiment.model import MAX_NODES, Experiment, FaultTable, SystemTable
 from chaosctl.experiment.placement import place_pattern
-from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.suggestions import join_names, synonym_of, unknown_name_text
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.validation.options import check_options
+from chaosctl.experiment.validation.options import check_options, fits
 from chaosctl.experiment.validation.scope import (
     GENERIC_TARGETS,
     LEADER_TARGETS,
@@ -16,7 +18,7 @@ from chaosctl.experiment.validation.scope import (
     selected_name,
     undeclared_text,
 )
-from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.experiment.values import TomlTable, duration_text, toml_text
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 from chaosctl.support.user_code import is_user_file
@@ -43,6 +45,23 @@ class PatternScope(Scope):
         return selected_name(data, "system", key, catalogue.patterns) is not None
 
     @classmethod
+    def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+        """Report and remove a count of a role, such as `proposers = 2`, in whichever table of `[system]` it stands."""
+        pattern, system = cls.select(data, catalogue).pattern, data.get("system")
+        if pattern is None or not isinstance(system, dict):
+            return
+        annotations = get_type_hints(pattern.options)
+        for path in (("system",), ("system", "options"), ("system", "roles")):
+            table: Any = system.get(path[-1]) if path[1:] else system
+            for key, count in list(table.items()) if isinstance(table, dict) else ():
+                word = key.replace("_", "-").removesuffix("s")
+                role = word if word in pattern.roles else synonym_of(word, pattern.roles)
+                is_valid = key in SystemTable.model_fields or (key in annotations and fits(annotations[key], count))
+                if role and type(count) is int and 1 <= count <= MAX_NODES and not is_valid:
+                    del table[key]
+                    diagnostics.add((*path, key), _role_count_text(pattern, role, count, system), at_key=True)
+
+    @classmethod
     def select(cls, data: TomlTable, catalogue: Catalogue) -> Selection:
         name = selected_name(data, "system", "pattern", catalogue.patterns)
         assert name is not None, "`is_named` has found it"
@@ -56,7 +75,7 @@ class PatternScope(Scope):
         system = self.experiment.system
         pattern = self.pattern
         if system.pattern is not None and system.pattern not in self.catalogue.patterns:  # It is misspelt.
-            problem = unknown_name_text("pattern", system.pattern, self.catalogue.patterns)
+            problem = unknown_name_text("pattern", system.pattern, self.catalogue.patterns, "pattern")
             self.diagnostics.add(("system", "pattern"), problem)
 
         self._check_shared_options()
@@ -225,3 +244,22 @@ class PatternScope(Scope):
     def check_leader(self, word: str, path: KeyPath) -> None:
         if self.pattern.leader_event is None:
             self.diagnostics.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
+
+
+def _role_count_text(pattern: Pattern, role: str, count: int, system: TomlTable) -> str:
+    """Return the lines that give a role to `count` nodes. Those that have it by default come first."""
+    written = system.get("nodes", SystemTable.model_fields["nodes"].default)
+    is_list = isinstance(written, list) and bool(written)
+    size = written if type(written) is int and 1 <= written <= MAX_NODES else len(written) if is_list else 1
+    names = list(map(str, written)) if is_list else []
+
+    # A pattern may keep some nodes for other roles. So prefer a cluster whose default has enough nodes in this one.
+    names += [name for name in (f"n{number + 1}" for number in range(MAX_NODES)) if name not in names]
+    clusters = [names[:total] for total in range(max(size, count), size + count + len(pattern.roles))]
+    for nodes in sorted(clusters, key=lambda nodes: len(pattern.place(nodes, {}).get(role, ())) < count):
+        chosen = list(dict.fromkeys([*pattern.place(nodes, {}).get(role, ()), *nodes]))[:count]
+        if not list(pattern.placement_errors(nodes, pattern.place(nodes, {role: chosen}))):
+            more = f", and nodes = {toml_text(nodes if is_list else len(nodes))} under [system]"
+            more = more if len(nodes) > size else ""
+            return f"a role lists its nodes. Write {role} = {toml_text(chosen)} under [system.roles]{more}."
+    return f"{pattern.name} cannot have {count} nodes with the role {role}. See: chaosctl list patterns {pattern.name}"

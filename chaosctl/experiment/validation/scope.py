@@ -283,7 +283,8 @@ class UnknownScope(Scope):
     def check_subject(self) -> None:
         name = self.experiment.system.pattern
         if name is not None:
-            self.diagnostics.add(("system", "pattern"), unknown_name_text("pattern", name, self.catalogue.patterns))
+            problem = unknown_name_text("pattern", name, self.catalogue.patterns, "pattern")
+            self.diagnostics.add(("system", "pattern"), problem)
         elif not self.diagnostics.has_error_at("system"):
             problem = f"needs a pattern ({join_names(self.catalogue.patterns)}), a command or a service."
             self.diagnostics.add(("system",), problem, at_key=True)

@@ -15,21 +15,19 @@ from chaosctl.experiment.validation.options import reject_dates
 from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, SUBJECT_KEYS, Scope
 from chaosctl.experiment.validation.thresholds import check_threshold
 from chaosctl.experiment.values import duration_text
+from chaosctl.support.text import safe_name
 
-MAX_NAME_CHARS = 100
-
-NAME_SYNTAX = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{MAX_NAME_CHARS - 1}}}")
-"""The name of an experiment or a node. Both become names of folders."""
+NODE_NAME_SYNTAX = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
+"""It becomes the name of a folder, and may become that of a host."""
 
 
 def check_top_level(scope: Scope) -> None:
     """Check the name, the duration, the client timeout and the highlighted metrics."""
     experiment = scope.experiment
     diagnostics = scope.diagnostics
-    if experiment.name is not None and not NAME_SYNTAX.fullmatch(experiment.name):
-        slug = re.sub(r"[^a-z0-9]+", "-", experiment.name.lower()).strip("-")[:MAX_NAME_CHARS]
-        hint = f', such as "{slug}"' if slug else ""
-        diagnostics.add(("name",), f"must consist of letters, digits and hyphens{hint}.")
+    if experiment.name is not None and experiment.name != safe_name(experiment.name):  # It names a folder.
+        example = safe_name(experiment.name.lower())
+        diagnostics.add(("name",), f'must consist of letters, digits and hyphens, such as "{example}".')
     if experiment.duration == 0:
         diagnostics.add(("duration",), "must be more than 0. It is how long the workload runs.")
     if experiment.workload.timeout == 0:
@@ -126,7 +124,7 @@ def _node_name_error(scope: Scope, name: str, example: str) -> str | None:
         return f'"{name}" is a reserved name. Use another one, such as {example}.'
     if scope.roles and name in scope.roles:
         return f'"{name}" is a role of this pattern. Use another name, such as {example}.'
-    if not NAME_SYNTAX.fullmatch(name):
+    if not NODE_NAME_SYNTAX.fullmatch(name):
         return f'"{name}" is not a valid name. Use letters, digits and hyphens, such as "n1".'
     return None
 

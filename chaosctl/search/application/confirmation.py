@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
+from chaosctl.analysis.history.files.folder import safe_join, write_text
 from chaosctl.analysis.history.trials import TrialRecord, trials_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
@@ -30,7 +30,7 @@ from chaosctl.search.application.search import Progress
 from chaosctl.support import masking
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import RunError
-from chaosctl.support.text import printable
+from chaosctl.support.text import printable, safe_name
 
 TRIES = 3
 """How often a trial is repeated at most. A race that shows two times in three then shows in 26 of 27 runs."""

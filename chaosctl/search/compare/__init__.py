@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from chaosctl.analysis.history.files.folder import create_run_folder, safe_name
+from chaosctl.analysis.history.files.folder import create_run_folder
 from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.experiment.model import Experiment
@@ -35,6 +35,7 @@ from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
 from chaosctl.support.errors import ExitCode, RunError, require_linux
+from chaosctl.support.text import safe_name
 
 AVAILABILITY_WINDOWS = 80
 """How many equal periods a run is divided into, for the chart of its availability over time."""

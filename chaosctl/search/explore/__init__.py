@@ -20,7 +20,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
+from chaosctl.analysis.history.files.folder import safe_join, write_text
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
@@ -43,6 +43,7 @@ from chaosctl.search.explore.schedules import (
 )
 from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import safe_name
 
 MAX_COUNTEREXAMPLE_FILES = 100
 

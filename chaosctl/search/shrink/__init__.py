@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
+from chaosctl.analysis.history.files.folder import safe_join, write_text
 from chaosctl.analysis.history.files.search_documents import ShrinkDocument
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
@@ -28,6 +28,7 @@ from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink.reduction import Reduction, ValueChange
 from chaosctl.search.shrink.single_messages import has_random_messages, simulated_script, without_chance
 from chaosctl.support.errors import BadInput, RunError
+from chaosctl.support.text import safe_name
 
 RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""

@@ -20,7 +20,6 @@ only to a sibling folder. Functions that read raise BadInput for a damaged folde
 
 import json
 import os
-import re
 import stat
 from contextlib import suppress
 from pathlib import Path
@@ -30,6 +29,7 @@ import msgspec
 
 from chaosctl.support.error_messages import cannot_read, cannot_write
 from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.text import safe_name
 
 FORMAT_VERSION = 1
 """The version of the folder's layout, stored as `format` in run.json."""
@@ -56,9 +56,6 @@ LOG_FILES = (HISTORY_FILE, EVENTS_FILE, FAULTS_FILE, MESSAGES_FILE)
 
 MAX_LOG_TAIL_BYTES = 65_536
 """How much `read_log_tail` reads from the end of a log."""
-
-MAX_NAME_CHARS = 100
-"""Leaves room for a suffix within the 255 bytes of a file name."""
 
 T = TypeVar("T")
 
@@ -190,13 +187,6 @@ def safe_join(folder: Path, *names: str) -> Path:
         if _is_link_or_special(path):
             raise BadInput(f"{path}: is a link or a special file, which chaosctl does not open in results. Remove it.")
     return path
-
-
-def safe_name(name: str) -> str:
-    """Reduce a name to letters, digits, dots, underscores and hyphens, for use as a file name."""
-    hyphenated = re.sub(r"[^A-Za-z0-9._-]+", "-", name)
-    trimmed = hyphenated.strip(".-")[:MAX_NAME_CHARS]
-    return trimmed or "unnamed"
 
 
 def leaves_folder(name: str) -> bool:
