@@ -14,6 +14,7 @@ from random import Random
 
 import msgspec
 
+from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.validation.faults import MAX_OCCURRENCES
 from chaosctl.experiment.values import Range
@@ -87,6 +88,10 @@ class ScheduledOccurrence(Occurrence, kw_only=True):
     """Run time at which the window closes. None: when the workload ends."""
     until: Trigger | None = None
     """The trigger that ends it, armed when it is applied."""
+    due_ns: int | None = None
+    """When it would start if timers were never late. None if it has waited for a trigger or a target."""
+    planned_end_ns: int = END_OF_TIME
+    """When it would end if timers were never late."""
 
     def open_window(self, now_ns: int) -> None:
         self.closes_ns = None if self.window.length_ns is None else now_ns + self.window.length_ns

@@ -6,7 +6,8 @@ and applies it, and at 4 s it ends it. A fault with a trigger (`when`) first tak
 
     _schedule --> (_arm --> _fire -->) _open_window --> _apply_or_wait --> _apply --> _end
 
-When the workload (or *load*) ends, all faults end, and those that never happened are logged with the reason.
+When the workload (or *load*) ends, all faults end. Those that the file would let go on are logged as *cut short*, and
+those that never happened with the reason.
 
 A crash or stall at a point takes another path. The runner would react too late, so `_arm_to_act` tells the node in
 advance. The node acts by itself, and `saw_point` then records the occurrence.
@@ -27,7 +28,7 @@ from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage, SeenLabels
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import UNNUMBERED
-from chaosctl.faults.plan import PlannedFault, ScheduledOccurrence, Window, plan_faults
+from chaosctl.faults.plan import PlannedFault, ScheduledOccurrence, plan_faults
 from chaosctl.faults.triggers import PointPass, Trigger, TriggerPoint, self_acting_nodes
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
@@ -110,7 +111,7 @@ class Schedule:
             return
         self._has_load_ended = True
         for occurrence in reversed(list(self._active.values())):
-            self._undo(occurrence)
+            self._undo(occurrence, is_cut_short=occurrence.planned_end_ns > self._control.now_ns())
         for planned in self._planned:
             if not planned.occurrence_count:
                 why = self._armed[planned].why_not_fired() if planned in self._armed else planned.why_not_started
@@ -173,7 +174,7 @@ class Schedule:
         def on_timer() -> None:
             window = planned.windows.pop(0)
             self._set_window_timer(planned, origin_ns)
-            self._open_window(planned, window)
+            self._open_window(ScheduledOccurrence(planned=planned, window=window, due_ns=origin_ns + window.start_ns))
 
         self._call_during_load(origin_ns + planned.windows[0].start_ns, on_timer)
 
@@ -216,13 +217,10 @@ class Schedule:
             self._set_window_timer(planned, self._control.now_ns())
         if message is not None and planned.hold is not None:
             message.hold = planned.hold
-        self._open_window(planned, window, fired_by, message)
+        self._open_window(ScheduledOccurrence(planned=planned, window=window, fired_by=fired_by, message=message))
 
-    def _open_window(
-        self, planned: PlannedFault, window: Window, fired_by: str | None = None, message: LabelledMessage | None = None
-    ) -> None:
+    def _open_window(self, occurrence: ScheduledOccurrence) -> None:
         """Apply the fault now, or let it wait for a target until the window closes."""
-        occurrence = ScheduledOccurrence(planned=planned, window=window, fired_by=fired_by, message=message)
         occurrence.open_window(self._control.now_ns())
         self._apply_or_wait(occurrence)
         if occurrence in self._without_target and occurrence.closes_ns is not None:
@@ -232,6 +230,7 @@ class Schedule:
         why_no_target = occurrence.planned.fault.aim(occurrence, self._control)
         if why_no_target is not None:
             occurrence.planned.why_not_started = why_no_target
+            occurrence.due_ns = None
             if occurrence not in self._without_target:
                 self._without_target.append(occurrence)
             return
@@ -293,8 +292,11 @@ class Schedule:
             occurrence.until = Trigger(until, self._control)
             if occurrence.until.point is not None:
                 occurrence.until.point.arm_to_report(self._control)
-        end_ns = occurrence.end_time_ns(self._control.now_ns())
+        now_ns = self._control.now_ns()
+        end_ns = occurrence.end_time_ns(now_ns)
         if end_ns is not None and occurrence.planned.hold is None:
+            # A late start must not turn an end that the file puts at the end of the workload into one of ours.
+            occurrence.planned_end_ns = end_ns - (0 if occurrence.due_ns is None else now_ns - occurrence.due_ns)
             self._control.call_at(end_ns, partial(self._end, occurrence))
 
     def _end(self, occurrence: ScheduledOccurrence) -> None:
@@ -304,7 +306,7 @@ class Schedule:
             if not self._has_load_ended:
                 self._schedule_followers(occurrence.planned)
 
-    def _undo(self, occurrence: ScheduledOccurrence) -> None:
+    def _undo(self, occurrence: ScheduledOccurrence, *, is_cut_short: bool = False) -> None:
         del self._active[occurrence.number]
         occurrence.planned.fault.undo(occurrence, self._nodes)
         if occurrence.effect is not None:
@@ -316,6 +318,7 @@ class Schedule:
             "healed",
             targets=occurrence.targets,
             touched=occurrence.affected_count,
+            is_cut_short=is_cut_short,
             why=self._seen_labels.hint(occurrence.label),
         )
 

@@ -135,7 +135,8 @@ def _list_entry(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -
     """Describe a fault, beginning with its kind and its name in the experiment file."""
     row = fault.row
     if row.kind == "crash":
-        restarted = f", restarted at {time_text(fault.end_ns)}" if fault.end_ns < run_end_ns else ""
+        by_whom = " by chaosctl" if fault.is_cut_short else ""
+        restarted = f", restarted{by_whom} at {time_text(fault.end_ns)}" if fault.end_ns < run_end_ns else ""
         return f"crash of {name_nodes(row.targets)} at {time_text(fault.start_ns)}{restarted}"
 
     label = row.kind if row.name in ("", row.kind) else row.kind + printable(f' "{row.name}"')

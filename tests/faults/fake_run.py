@@ -51,6 +51,7 @@ class FakeControl:
         self.network = Network(
             NetworkTable(latency=Constant.model_validate({"mean": "1ms"})), self.placement, Random(seed)
         )
+        self.late_ns = 0  # By how much each timer is late, as on a real machine.
         self._now_ns = 0
         self._timers: list[tuple[int, int, Callable[[], object]]] = []
         self._timer_numbers = count()
@@ -60,7 +61,7 @@ class FakeControl:
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> None:
         assert time_ns >= self._now_ns, "nothing can be due in the past"
-        heapq.heappush(self._timers, (time_ns, next(self._timer_numbers), action))
+        heapq.heappush(self._timers, (time_ns + self.late_ns, next(self._timer_numbers), action))
 
     def advance_to(self, seconds: float) -> None:
         end_ns = to_ns(seconds)
@@ -137,8 +138,10 @@ class FakeRun:
         nodes: int = 5,
         servers: tuple[str, ...] = (),
         seed: int = 1,
+        late_s: float = 0,
     ) -> None:
         self.control = FakeControl(nodes, seed)
+        self.control.late_ns = to_ns(late_s)
         self.control.servers = servers
         self.rows: list[FaultRow] = []
         self.calls = self.control.calls

@@ -266,3 +266,11 @@ def test_rows_round_trip_through_json() -> None:
     delay = {"kind": "delay", "amount": random_between("1s", "2s"), "match": {"message": "accept"}}
     run = FakeRun(delay, ISOLATE_LEADER).end()
     assert msgspec.json.decode(msgspec.json.encode(run.rows), type=list[FaultRow]) == run.rows
+
+
+@pytest.mark.parametrize(
+    ("end", "is_cut_short"), [({}, True), ({"duration": "19001ms"}, True), ({"duration": "19s"}, False)]
+)
+def test_end_is_ours_unless_the_file_has_it_even_if_timers_are_late(end: dict[str, str], *, is_cut_short: bool) -> None:
+    run = FakeRun({**PAUSE, "at": "500ms", "duration": "100ms"}, {**PAUSE, "at": "1s", **end}, late_s=0.01).end()
+    assert [row.is_cut_short for row in run.rows if row.phase == "healed"] == [False, is_cut_short]

@@ -120,7 +120,10 @@ class Files:
                 yield start["time"], f"{nodes}.*({FAULT_WORDS.get(kind, kind)})"
                 if kind == "crash" or end["time"] > start["time"]:
                     verb = {"crash": "restart", "pause": "resume"}.get(kind)
-                    yield end["time"], f"{nodes}.* {verb}s?$" if verb else f"{kind}.* (ends|heals)$"
+                    if end.get("is_cut_short"):
+                        yield end["time"], f"{nodes}chaosctl {verb}s" if verb else f"chaosctl (ends|heals) .*{kind}"
+                    else:
+                        yield end["time"], f"{nodes}.* {verb}s?$" if verb else f"{kind}.* (ends|heals)$"
 
     def check_outage(self, time, f, nodes, length):
         """Check "not served for `length`", or "served again" if there is no length."""
@@ -327,6 +330,14 @@ def test_node_restarts_only_after_its_last_crash(store):
 )
 def test_link_fault_is_described_by_its_settings(store, kind, details, expected):
     assert expected in lines_of(store(RunBuilder().fault(1000, 2000, kind, details=details), PASS))[0]
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"), [("crash", "restarts n1"), ("pause", "resumes n1"), ("partition", "heals the partition")]
+)
+def test_repair_is_shown_as_ours(store, kind, text):
+    builder = RunBuilder().fault(1000, 8000, kind, targets=["n1"], is_cut_short=True)
+    assert lines_of(store(builder, PASS))[1] == f"8000 chaosctl {text} (duration is over)"
 
 
 def test_fault_without_effect_is_marked(store):

@@ -5,7 +5,7 @@
     all          |---------- duration -----------|  grace period
 
 Metrics are reported for each phase and side. `duration` is the time in which the experiment injects its faults. The
-grace period follows it.
+grace period follows it. Between the two comes the *repair*: chaosctl ends the faults that the file has not ended.
 
 A partition has sides if it splits the nodes into two or more groups. A side with more than half of the nodes is the
 majority, and every other side is a minority.
@@ -13,6 +13,7 @@ majority, and every other side is a minority.
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
+from collections.abc import Sequence
 from itertools import pairwise
 from operator import attrgetter, itemgetter
 from typing import Final, Literal
@@ -41,6 +42,8 @@ class FaultPeriod(msgspec.Struct, frozen=True):
     row: FaultRow
     start_ns: int
     end_ns: int
+    is_cut_short: bool = False
+    """Whether it had an effect, and ended only through chaosctl's repair."""
 
 
 class Side(msgspec.Struct, frozen=True):
@@ -123,6 +126,21 @@ class Phases(msgspec.Struct, frozen=True):
         }
         return [(start_ns, end_ns) for start_ns, end_ns in spans_by_phase[phase] if start_ns < end_ns]
 
+    def cut_off_by_repair(self, spans: Sequence[Span], phase: str = ALL) -> list[Span]:
+        """Return those of these like waits that might never have ended without chaosctl's repair.
+
+        Such a wait began before the repair, and was not over before it. Ordinary work is under way at that moment too.
+        So the wait must also be longer than each one that began and ended between the last fault's start and then.
+        Its parts before and after the faults are exact, so these phases have none.
+        """
+        repaired = [fault for fault in self.faults if fault.is_cut_short]
+        if not repaired or phase not in (ALL, FAULTS):
+            return []
+        since_ns = self.faults[-1].start_ns
+        repair_ns = min(self.end_ns, *(fault.end_ns for fault in repaired))
+        ordinary_ns = max((end - start for start, end in spans if since_ns <= start and end < repair_ns), default=0)
+        return [(start, end) for start, end in spans if start < repair_ns <= end and end - start > ordinary_ns]
+
     @property
     def named_sides(self) -> tuple[str, ...]:
         """The sides that get metrics of their own: both majority and minority, or none.
@@ -145,11 +163,12 @@ class Phases(msgspec.Struct, frozen=True):
 def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
     """Return every fault that was applied, in order. One without a recorded end lasts until `end_ns`."""
     healed_ns = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
+    cut_short = {row.occurrence for row in recording.faults if row.is_cut_short and row.touched}
     periods = []
     for row in recording.faults:
         if row.phase == "applied":
             until_ns = healed_ns.get(row.occurrence, end_ns)
-            periods.append(FaultPeriod(row, start_ns=row.time, end_ns=max(row.time, until_ns)))
+            periods.append(FaultPeriod(row, row.time, max(row.time, until_ns), row.occurrence in cut_short))
     return periods
 
 

@@ -147,6 +147,8 @@ class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     """Each blocked link as [from, to]."""
     touched: int = 0
     """In a healed row, the number of messages or nodes that the fault affected."""
+    is_cut_short: bool = False
+    """In a healed row, whether chaosctl ended the fault only because `duration` was over. The file had no such end."""
     why: str = ""
     """Why the fault never started. In a healed row, a hint if no message had the label that it selects."""
     details: dict[str, Any] = {}

@@ -19,9 +19,12 @@ from dataclasses import dataclass
 from itertools import accumulate, pairwise
 from typing import ClassVar, NamedTuple, get_args
 
+from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.metrics.demand import Demand, Result, Sample, Slice, demand_of, slices_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -33,7 +36,8 @@ MIN_CHART_OPERATIONS = 10
 class Availability:
     """Share of the operations that were due and got an answer within the timeout.
 
-    A correct refusal, such as a cas with a wrong old value, is an answer. An operation that could not be sent is not.
+    A correct refusal, such as a cas with a wrong old value, is an answer. An operation that could not be sent is not,
+    nor is one that the system refuses for good without a reason.
     Without a `rate`, it is the share of the clients' time. The overall value covers `duration`.
     """
 
@@ -122,8 +126,11 @@ class LatencyP50:
         values = []
         for selection, latencies in _latencies_by_slice(observed.recording).items():
             if latencies.sorted_ns:
-                latency_ms = latencies.percentile(self.percent) / NS_PER_MS
-                values.append(selection.measured_value(latency_ms, samples=len(latencies.sorted_ns)))
+                latency_ns = latencies.percentile(self.percent)
+                value = selection.measured_value(latency_ns / NS_PER_MS, samples=len(latencies.sorted_ns))
+                if latency_ns >= latencies.shortest_cut_off_ns:
+                    value.mark_as_lower_bound()
+                values.append(value)
         return values
 
 
@@ -161,15 +168,19 @@ class _Latencies(NamedTuple):
 
     sorted_ns: Sequence[float]
     cumulative_weights: Sequence[float]
+    shortest_cut_off_ns: int
+    """The fastest answer that had waited for chaosctl's repair. From there on, percentiles are lower bounds."""
 
     @classmethod
-    def of(cls, samples: list[Sample]) -> "_Latencies":
+    def of(cls, samples: list[Sample], cut_off: set[Span]) -> "_Latencies":
         answers = [sample for sample in samples if sample.call.is_answered]
         answers.sort(key=lambda sample: sample.call.latency_ns)
+        cut_off_ns = (sample.call.latency_ns for sample in answers if _wait_of(sample.call) in cut_off)
         # Each operation is in many slices, and an array takes a fifth of the memory of a list.
         return cls(
             sorted_ns=array("d", (sample.call.latency_ns for sample in answers)),
             cumulative_weights=array("d", accumulate(sample.weight for sample in answers)),
+            shortest_cut_off_ns=next(cut_off_ns, END_OF_TIME) if cut_off else END_OF_TIME,
         )
 
     def percentile(self, percent: int) -> float:
@@ -181,7 +192,14 @@ class _Latencies(NamedTuple):
 
 @cached_per_recording
 def _latencies_by_slice(recording: Recording) -> dict[Slice, _Latencies]:
-    return {selection: _Latencies.of(samples) for selection, samples in demand_of(recording).by_slice.items()}
+    demand = demand_of(recording)
+    waits = [_wait_of(call) for call in demand.calls if call.is_answered and demand.is_affected(call)]
+    cut_off = set(demand.phases.cut_off_by_repair(waits))
+    return {selection: _Latencies.of(samples, cut_off) for selection, samples in demand.by_slice.items()}
+
+
+def _wait_of(call: Call) -> Span:
+    return call.due_ns, call.ended_ns
 
 
 # Availability over time.

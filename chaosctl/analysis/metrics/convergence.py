@@ -15,8 +15,9 @@ from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL, PhaseName
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import overlapping_spans
+from chaosctl.analysis.history.spans import Span, overlapping_spans
 from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.history.visibility.accesses import Write
 from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Interval, Observed, longest_duration
 from chaosctl.analysis.metrics.needs import AnyOf
@@ -51,15 +52,18 @@ class ConvergenceTime:
             return []
 
         hidden_lags = _hidden_lags(observed.recording)
+        unconfirmed = _unconfirmed_lags(observed)
         values = []
         for phase in PHASES:
             parts = _clip_to_phase(phase, lags, observed)
             if not parts:
                 continue
-            value = longest_duration(parts, phase=phase)
+            value = longest_duration(observed, parts, phase=phase)
             longest_s = value.value or 0
             if any(part.seconds > longest_s for part in _clip_to_phase(phase, hidden_lags, observed)):
                 value.mark_as_lower_bound()  # A read may have hidden a longer lag.
+            if observed.phases.cut_off_by_repair(unconfirmed, phase):
+                value.mark_as_lower_bound()
             values.append(value)
         return values
 
@@ -91,6 +95,22 @@ def _write_lags(recording: Recording) -> list[Interval]:
             until_ns = last_miss_ns.get(write, acknowledged_ns)
             lags.append(Interval(acknowledged_ns, until_ns, is_open=write in never_seen))
     return lags
+
+
+def _unconfirmed_lags(observed: Observed) -> list[Span]:
+    """Return for each missed write the time until every node that had missed it was read again.
+
+    A lag ends with a miss, which may come just before chaosctl's repair. Only the next read shows that it was over.
+    """
+    next_read_ns: dict[tuple[str, str], int] = {}  # By node and key.
+    confirmed_ns: dict[Write, int] = {}
+    for read in reversed(visibility_of(observed.recording).reads):
+        replica = read.call.invoked.node, read.key
+        until_ns = next_read_ns.get(replica, observed.phases.end_ns)
+        for write in read.missed + read.unmerged:
+            confirmed_ns[write] = max(until_ns, confirmed_ns.get(write, 0))
+        next_read_ns[replica] = read.call.ended_ns
+    return [(write.call.ended_ns, until_ns) for write, until_ns in confirmed_ns.items()]
 
 
 def _hidden_lags(recording: Recording) -> list[Interval]:

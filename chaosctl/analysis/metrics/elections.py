@@ -21,7 +21,7 @@ from chaosctl.analysis.history.phases import ALL, FaultPeriod
 from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, total_length_ns
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed, counts_by_phase
 from chaosctl.analysis.metrics.needs import LEADER, PARTITION, AnyOf
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, to_ns
 
 
 class Elections:
@@ -69,7 +69,7 @@ class DualLeaderTime:
             certain_ns = total_length_ns(intersect_spans(certain_spans, phase_spans))
             possible_ns = total_length_ns(intersect_spans(possible_spans, phase_spans))
             value = MeasuredValue(certain_ns / NS_PER_S, samples=1, phase=phase)
-            if certain_ns < possible_ns:
+            if certain_ns < possible_ns or observed.phases.cut_off_by_repair(possible_spans, phase):
                 value.mark_as_lower_bound()
             values.append(value)
         return values
@@ -100,7 +100,11 @@ class LeaderConvergenceTime:
         convergences = [_convergence_after(observed, partition) for partition in healed_partitions]
         slowest = max(convergences, key=lambda convergence: convergence["seconds"])
         value = MeasuredValue(slowest["seconds"], samples=len(convergences), extra={"each": convergences})
-        if slowest.get("at_least"):
+        waits = [
+            (partition.end_ns, partition.end_ns + to_ns(convergence["seconds"]))
+            for partition, convergence in zip(healed_partitions, convergences, strict=True)
+        ]
+        if slowest.get("at_least") or phases.cut_off_by_repair(waits):
             value.mark_as_lower_bound()
         return [value]
 

@@ -46,15 +46,15 @@ class DetectTime:
         detections = list(crash_detections(observed))
         if detections:  # The nodes are failure detectors.
             mean_s = sum(detection.seconds for detection in detections) / len(detections)
-            return [longest_duration(detections, mean_s=mean_s)]
-        return _longest_reaction(list(_leader_detections(observed)))
+            return [longest_duration(observed, detections, mean_s=mean_s)]
+        return _longest_reaction(observed, list(_leader_detections(observed)))
 
 
 class TakeoverTime:
     """Time from a fault that hit the leader until a node becomes leader. This may be the same node.
 
-    The longest counts, and `extra.each` lists all. Faults that the leader survived do not count. If no node took over,
-    the time is a lower bound (`at_least`).
+    The longest counts, and `extra.each` lists all. Faults that the leader survived on its own do not count. If no node
+    took over, the time is a lower bound (`at_least`).
     """
 
     unit: ClassVar[str] = "s"
@@ -65,7 +65,7 @@ class TakeoverTime:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
         takeovers = [_takeover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
-        return _longest_reaction([takeover for takeover in takeovers if takeover is not None])
+        return _longest_reaction(observed, [takeover for takeover in takeovers if takeover is not None])
 
 
 class TasksRepeated:
@@ -130,6 +130,8 @@ def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
             detections_ns = [time_ns for time_ns in reactions_ns if fault.start_ns < time_ns <= until_ns]
             if detections_ns:
                 yield _Reaction(fault, Interval(fault.start_ns, min(detections_ns)))
+            elif reactions_ns and until_ns >= fault.end_ns and _silences_until_repair(fault):
+                yield _Reaction(fault, Interval(fault.start_ns, fault.end_ns))
 
 
 def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[FaultPeriod]]]:
@@ -160,14 +162,17 @@ def _hits_leader(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
 def _takeover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeriod]) -> _Reaction | None:
     """Return the fault that ended a term, with the time until the next leader; None if none of these did."""
     later_terms_ns = [other.start_ns for other in observed.terms if other.start_ns > faults[0].start_ns]
-    if not later_terms_ns and not term.is_over:
-        return None  # The leader survived all faults.
     # A leader that is cut off may not notice that it was replaced. For us, its term ends when the next one starts.
-    cause = _fault_that_ended_term(observed, faults, ended_ns=min([term.end_ns, *later_terms_ns]))
-    if cause is None:
-        return None
-    next_leader_ns = min(later_terms_ns, default=None)
-    return _Reaction(cause, observed.interval(cause.start_ns, next_leader_ns))
+    ended_ns = min([term.end_ns, *later_terms_ns])
+    if (later_terms_ns or term.is_over) and (cause := _fault_that_ended_term(observed, faults, ended_ns)):
+        return _Reaction(cause, observed.interval(cause.start_ns, min(later_terms_ns, default=None)))
+    # The leader survived all faults. But if it needed chaosctl's repair for that, a takeover was due until then.
+    fault = next(filter(_silences_until_repair, faults), None)
+    return None if fault is None else _Reaction(fault, Interval(fault.start_ns, fault.end_ns))
+
+
+def _silences_until_repair(fault: FaultPeriod) -> bool:
+    return fault.is_cut_short and fault.row.kind in SILENCING_FAULTS
 
 
 def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_ns: int) -> FaultPeriod | None:
@@ -194,14 +199,16 @@ def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_
     return active_faults[-1] if active_faults else None
 
 
-def _longest_reaction(reactions: list[_Reaction]) -> list[MeasuredValue]:
+def _longest_reaction(observed: Observed, reactions: list[_Reaction]) -> list[MeasuredValue]:
     """Return the longest reaction time, with all reactions in `extra.each`."""
     if not reactions:
         return []
+    intervals = [reaction.interval for reaction in reactions]
+    cut_off = observed.phases.cut_off_by_repair([interval.span for interval in intervals])
     entries = []
     for fault, interval in reactions:
         entry = {"fault": fault.row.name, "occurrence": fault.row.occurrence, "seconds": interval.seconds}
-        if interval.is_open:
+        if interval.is_open or interval.span in cut_off:
             entry["at_least"] = True
         entries.append(entry)
-    return [longest_duration([reaction.interval for reaction in reactions], each=entries)]
+    return [longest_duration(observed, intervals, each=entries)]

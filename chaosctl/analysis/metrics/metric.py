@@ -30,6 +30,7 @@ from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
+from chaosctl.analysis.history.spans import Span
 from chaosctl.support.units import NS_PER_S
 
 PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
@@ -118,6 +119,11 @@ class Interval(NamedTuple):
         """The length."""
         return (self.end_ns - self.start_ns) / NS_PER_S
 
+    @property
+    def span(self) -> Span:
+        """The start and the end."""
+        return self.start_ns, self.end_ns
+
     def within(self, start_ns: int, end_ns: int) -> "Interval":
         """Return the part between two times, which may be empty."""
         start_ns = max(start_ns, self.start_ns)
@@ -135,16 +141,17 @@ class Observation(NamedTuple):
 
 
 def longest_duration(
-    intervals: list[Interval], phase: PhaseName = ALL, node: str = "", **extra: object
+    observed: Observed, intervals: list[Interval], phase: PhaseName = ALL, node: str = "", **extra: object
 ) -> MeasuredValue:
     """Return the length of the longest interval in seconds. There must be at least one.
 
-    The value is a lower bound if the longest is open, or if a shorter one has stayed open for the whole grace period
-    and so may outlast it. `phase`, `node` and `extra` only label the value. They do not select intervals.
+    The value is a lower bound if the longest is open, or if a shorter one may outlast it: one that has stayed open for
+    the whole grace period, or that chaosctl's repair cut off. `phase`, `node` and `extra` do not select intervals.
     """
     longest_s = max(interval.seconds for interval in intervals)
     value = MeasuredValue(longest_s, samples=len(intervals), phase=phase, node=node, extra=extra)
-    if any(each.is_open and (each.seconds == longest_s or not each.began_in_grace) for each in intervals):
+    is_open = any(each.is_open and (each.seconds == longest_s or not each.began_in_grace) for each in intervals)
+    if is_open or observed.phases.cut_off_by_repair([each.span for each in intervals], phase):
         value.mark_as_lower_bound()
     return value
 

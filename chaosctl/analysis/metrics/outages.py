@@ -46,6 +46,9 @@ class LongestUnavailability:
         values = []
         for selection, samples in demand.by_slice.items():
             outages = outages_by_slice[selection._replace(phase=ALL)]
+            # Clients may be idle between the last failure and the repair. Only an answer shows that an outage is over.
+            until_answers = [(each.start_ns, each.next_answer_ns or demand.phases.end_ns) for each in outages]
+            is_cut_off = bool(demand.phases.cut_off_by_repair(until_answers, selection.phase))
             if selection.phase != ALL:
                 spans = demand.phases.spans(selection.phase)
                 outages = [part for outage in outages for part in outage.within(spans)]
@@ -55,7 +58,8 @@ class LongestUnavailability:
                 side = longest.side.name if longest.side else ""
                 value.value = longest.seconds
                 value.extra = {"f": longest.f, "side": side, "start_ns": longest.start_ns}
-            if any(outage.is_open for outage in outages):  # Even a short one may have gone on to become the longest.
+            # Even a short one may have gone on to become the longest.
+            if is_cut_off or any(outage.is_open for outage in outages):
                 value.mark_as_lower_bound()
             values.append(value)
         return values

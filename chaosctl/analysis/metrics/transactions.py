@@ -85,9 +85,9 @@ class InDoubtTime:
         if not all_doubts:
             return []
 
-        values = [longest_duration(all_doubts, total=_total_seconds(all_doubts))]
+        values = [longest_duration(observed, all_doubts, total=_total_seconds(all_doubts))]
         for node, doubts in sorted(doubts_by_node.items()):
-            values.append(longest_duration(doubts, node=node, total=_total_seconds(doubts)))
+            values.append(longest_duration(observed, doubts, node=node, total=_total_seconds(doubts)))
         return values
 
 
