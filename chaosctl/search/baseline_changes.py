@@ -154,7 +154,8 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
     metric, phase, slices = MetricKey.parse(name)
     old = before.sample(name, len(now.seeds))
     new = now.sample(name, len(now.seeds))
-    if old == new:
+    old_bounds, new_bounds = before.seeds_with_lower_bound(name, old), now.seeds_with_lower_bound(name, new)
+    if (old, old_bounds) == (new, new_bounds):
         return None
     change = BaselineChange(
         what=metric,
@@ -173,9 +174,14 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         return _judge_lost_values(change, old, new, alpha)
 
     change = _judge_medians(change, old, new, tolerance, alpha)
+    if change.is_worse and load_metric(metric).better == "lower":
+        # An outage that now ends after 2 s is no worse than one that had lasted "at least 1 s".
+        ended = (old_bounds - new_bounds) & new.keys()
+        old_at_most = {seed: max(value, new[seed]) if seed in ended else value for seed, value in old.items()}
+        is_still_worse = _judge_medians(replace(change, is_worse=False), old_at_most, new, tolerance, alpha).is_worse
+        change = replace(change, is_worse=is_still_worse)
     if change.is_worse or load_metric(metric).better == "higher":  # Then a lower bound cannot hide anything worse.
         return change
-    old_bounds, new_bounds = before.seeds_with_lower_bound(name, new), now.seeds_with_lower_bound(name, new)
     return _judge_lower_bounds(change, old_bounds, new_bounds, alpha)
 
 

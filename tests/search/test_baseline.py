@@ -118,6 +118,24 @@ def test_an_outage_that_never_ended_is_no_improvement(unended_before, unended_no
     assert change.why.startswith(f"only a lower bound in {unended_now} seed")
 
 
+@pytest.mark.parametrize(
+    ("before", "now", "worse"),
+    [
+        pytest.param((1.0, False), (1.0, True), True, id="the same number, but it no longer ends"),
+        pytest.param((1.0, True), (2.0, False), False, id="it ends now, later than we used to look"),
+        pytest.param((1.0, False), (2.0, False), True, id="it ends later"),
+    ],
+)
+def test_lower_bound_is_not_compared_as_an_exact_value(before, now, worse):
+    def baseline_of(seconds, is_lower_bound):
+        key = "longest-unavailability/all"
+        passed = {"verdict": "pass", "as_expected": True, "why": "", "metrics": {key: seconds}}
+        return from_results("", [SeedResult(seed=n, lower_bounds=(key,) * is_lower_bound, **passed) for n in SEEDS])
+
+    (change,) = find_changes(baseline_of(*before), baseline_of(*now), tolerance=None)
+    assert change.is_worse is worse
+
+
 def test_change_has_size_phase_and_worst_seed():
     now = make_baseline(availability__faults=[0.8] * 3 + [0.2] + [0.8] * (SEED_COUNT - 4))
     changes = find_changes(make_baseline(availability__faults=0.9), now, tolerance=None)
