@@ -56,10 +56,23 @@ def test_siblings_are_counted_in_one_answer():
     assert Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}).value("siblings") == 2
 
 
-def test_write_is_lost_if_the_final_writer_had_not_seen_it():
-    store = Store().write(0, 1).write(20, 2).write(20, 3).read(FINAL_READ_MS, 3, final=True)
-    store.report_replacement(0, 1, seen=[None]).report_replacement(20, 2, seen=[1]).report_replacement(20, 3, seen=[1])
-    assert store.value("lost-writes") == 1  # The writer of 3 saw 1, but not 2.
+@pytest.mark.parametrize(
+    ("reads", "lost"),
+    [
+        pytest.param([], 0, id="a linearizable store could have overwritten both"),
+        pytest.param([(55, 4), (90, 3)], 0, id="reads fit that order"),
+        pytest.param([(90, 4)], 2, id="a read returns the losing side after the winning write"),
+        pytest.param([(55, 1)], 2, id="a read misses the losing side"),
+    ],
+)
+def test_writes_that_lose_a_conflict_are_lost_if_a_client_can_tell(reads, lost):
+    """One node writes 2 and then 4. Another has seen only 1 when it writes 3, which wins."""
+    store = Store().write(0, 1).write(20, 2).write(40, 4).write(70, 3).read(FINAL_READ_MS, 3, final=True)
+    for at_ms, value, seen in [(0, 1, None), (20, 2, 1), (40, 4, 2), (70, 3, 1)]:
+        store.report_replacement(at_ms, value, seen=[seen])
+    for at_ms, value in reads:
+        store.read(at_ms, value)
+    assert store.value("lost-writes") == lost
 
 
 def test_siblings_lose_nothing():
@@ -87,3 +100,37 @@ def test_unrelated_events_with_the_same_names_are_ignored():
     assert store.value("convergence-time") is None
     assert store.value("lost-writes") == 0
     assert Store().event(150, "n1", "discarded", role="server", writes=1).value("lost-writes") is None
+
+
+@pytest.mark.parametrize("keys", [1, 3])
+def test_lost_writes_can_be_recomputed_from_the_reference(simulate, keys):
+    """This follows the words of docs/reference.md, on the raw rows."""
+    run = simulate("cap/eventual", overrides=[f"workload.options.keys={keys}"]).finished
+    began, writes, reads = {}, {}, []
+    for row in run.recording.operations:
+        if row.type == "invoke":
+            began[row.process] = row.index
+        elif row.type == "ok" and row.f == "write":
+            writes[tuple(row.value)] = (began[row.process], row)
+        elif row.type == "ok" and row.f == "read":
+            reads.append((began[row.process], row))
+
+    in_stale_reads = set()
+    for read_index, read in reads:
+        returned = tuple(read.value)
+        returned_index = writes[returned][1].index if returned in writes else -1
+        for write, (write_index, ack) in writes.items():
+            if write[0] == returned[0] and returned_index < write_index and ack.index < read_index:
+                in_stale_reads |= {write, returned}
+
+    heirs = {write: {write} for write in writes}
+    for event in reversed([event.fields for event in run.recording.events if event.event == "replaced"]):
+        for value in filter(lambda value: value is not None, event["values"]):
+            heirs[event["key"], value] |= heirs[event["key"], event["value"]]
+    final = {tuple(read.value) for _, read in reads if read.final}
+    lost = [ack for write, (_, ack) in writes.items() if heirs[write] & in_stale_reads and not heirs[write] & final]
+
+    assert run.metrics.value("lost-writes") == len(lost)
+    # The smaller side has 2 of 5 nodes for 1.5 s. One side loses about all its writes, and none before the partition.
+    assert len(lost) > 20
+    assert min(ack.time for ack in lost) > 1e9

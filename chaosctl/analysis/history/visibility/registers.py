@@ -20,6 +20,7 @@ from chaosctl.analysis.history.events import events_of, json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
 from chaosctl.analysis.history.registers import (
+    CanonicalJson,
     KeyValue,
     discarded_writes,
     final_values,
@@ -146,10 +147,12 @@ def _with_reported_losses(recording: Recording, visibility: Visibility) -> Visib
 
     replacements = events_of(recording, Replaced)
     if replacements:
-        # A write survived if a final value is its value or replaced it, directly or not. All other writes are lost.
+        # A write survived if a final value is its value or replaced it, directly or not. The others lost a conflict.
+        # Unless a stale read shows that conflict, clients saw an overwrite that a linearizable store allows too.
         survivors = surviving_writes(values_at_end, replacements)
-        lost = {write for write in checkable_writes if _as_key_value(write) not in survivors}
-        _fill_in_unmerged([write for write in checkable_writes if write not in lost], reads, replacements)
+        noticed = surviving_writes(_values_of_stale_reads(reads), replacements) - survivors
+        lost = {write for write in checkable_writes if _as_key_value(write) in noticed}
+        _fill_in_unmerged([each for each in checkable_writes if _as_key_value(each) in survivors], reads, replacements)
         return Visibility(writes, reads, lost, is_exact=missed_by_final_reads(reads) <= lost)
 
     # A discarded write is lost, unless a final read shows that another node still has it.
@@ -158,6 +161,15 @@ def _with_reported_losses(recording: Recording, visibility: Visibility) -> Visib
         lost = {write for write in checkable_writes if _as_key_value(write) in discarded}
         return Visibility(writes, reads, visibility.lost | lost)
     return visibility
+
+
+def _values_of_stale_reads(reads: list[Read]) -> dict[str, set[CanonicalJson]]:
+    """Return for each key the values that a stale read returned or missed."""
+    values: defaultdict[str, set[CanonicalJson]] = defaultdict(set)
+    for read in reads:
+        if read.missed:
+            values[read.key].update(map(json_key, read.values), (_as_key_value(write)[1] for write in read.missed))
+    return values
 
 
 def _as_key_value(write: Write) -> KeyValue:
