@@ -10,7 +10,10 @@ audit must show 75.
 A `gid` is the global ID of a transaction, and a *branch* is one node's part of it (see `transactions.py`).
 """
 
+from bisect import bisect_left
 from collections import Counter, defaultdict
+from collections.abc import Iterable
+from itertools import accumulate
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -58,6 +61,19 @@ class Replay(msgspec.Struct, frozen=True):
     """The balances after the commits that preceded the audit."""
     is_certain: bool
     """Whether all commits preceded the audit, so that it must equal `expected`."""
+
+
+class RunningTotal:
+    """Prefix sums of amounts, each given as (time, amount). A time may also be an index of the history."""
+
+    def __init__(self, amounts: Iterable[tuple[int, int]]) -> None:
+        ordered = sorted(amounts)
+        self._times = [time for time, _ in ordered]
+        self._totals = list(accumulate((amount for _, amount in ordered), initial=0))
+
+    def before(self, time: int) -> int:
+        """Return the sum of the amounts before this time."""
+        return self._totals[bisect_left(self._times, time)]
 
 
 # The balances that clients read.

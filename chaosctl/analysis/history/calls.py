@@ -94,6 +94,10 @@ class Call(NamedTuple):
         """Whether it was answered within the timeout."""
         return self.is_answered and self.ended_ns <= self.deadline_ns
 
+    def as_unanswered(self) -> "Call":
+        """Return a refused call as a plain failure, because its refusal is part of an outage."""
+        return self._replace(completed=replace(self.last, refused=False))
+
 
 def calls_of(recording: Recording, f: str | None = None) -> list[Call]:
     """Return all calls, or those of the operation `f`, in order of invocation."""
@@ -124,7 +128,7 @@ def workload_calls(recording: Recording) -> list[Call]:
         if not (is_preflight or call.invoked.probe or call.invoked.final or may_still_complete):
             since_ns = refused_since_ns.get((call.invoked.node, call.invoked.f), END_OF_TIME)
             is_outage = call.last.refused and call.ended_ns > since_ns
-            calls.append(call._replace(completed=replace(call.last, refused=False)) if is_outage else call)
+            calls.append(call.as_unanswered() if is_outage else call)
     return calls
 
 

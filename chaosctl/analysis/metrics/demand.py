@@ -27,6 +27,7 @@ from chaosctl.analysis.history.calls import Call, workload_calls
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.refusals import lasting_refusals
 from chaosctl.support.units import to_ns
 
 SLOW_FACTOR = 4
@@ -96,7 +97,9 @@ class Demand:
         self.phases = Phases.of(recording)
         self.has_rate = not recording.info.is_closed_loop
         """Whether clients send at a fixed rate. Otherwise each sends its next operation when it has an answer."""
-        all_calls = sorted(workload_calls(recording), key=lambda call: call.due_ns)
+        needless = {call.invoked.index for refusal in lasting_refusals(recording) for call in refusal.calls}
+        calls = (call.as_unanswered() if call.invoked.index in needless else call for call in workload_calls(recording))
+        all_calls = sorted(calls, key=lambda call: call.due_ns)
         self.startup_end_ns = _end_of_startup_ns(all_calls, self.phases)
         """Failures before this time are left out (rule 4)."""
         self.calls = [call for call in all_calls if call.is_in_time or call.due_ns >= self.startup_end_ns]

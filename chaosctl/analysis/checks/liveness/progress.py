@@ -5,21 +5,23 @@ Other checks look for wrong answers, which a dead system never gives. This one f
     n1 exits with status 1, although no fault killed it
     n1 restarts after a crash, and hangs before it answers `init`, the first message to every node
     n1 serves writes until its database restarts, and never reconnects (see `outages`)
+    n1 refuses every withdrawal after a pause, although it shows enough money (see `history/refusals.py`)
     a worker takes no job until chaosctl restarts it, or keeps exiting with an error
     a simulated n1 reads a request, and neither answers nor refuses it (see `ignored_requests`)
 """
 
-from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
 from chaosctl.analysis.checks.liveness.outages import find_outage
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.runner import Exited, NoInitOk, Ready, RecoveredLate, RunnerEvent, Started
 from chaosctl.analysis.history.events import events_of, last_event_ns
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.refusals import lasting_refusals
 from chaosctl.analysis.verdict.advice import too_few_answers
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 from chaosctl.support.errors import USER_ERROR_PREFIX
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_SHOWN_EXITS = 6
 
@@ -28,7 +30,8 @@ class Progress:
     """No node exits on its own, and after the last fault every node serves again within `recovery_timeout`.
 
     chaosctl always checks this. Each kind of operation must work again, for every key, and all final reads must be
-    answered. A program must not be stuck until restarted, or keep exiting with an error. In a simulation, a running
+    answered. A program must not be stuck until restarted, or keep exiting with an error. No node or account may keep
+    refusing withdrawals, transfers or orders for which reads show the money and the goods. In a simulation, a running
     node must also answer or refuse every request that it reads, even in a partition.
     """
 
@@ -41,7 +44,8 @@ class Progress:
             return untested("The recording is incomplete, so this check has no result.")
 
         # Causes come before their effects: a dead database makes a node exit, and a node that exits does not serve.
-        for find in (_find_dead_server, _find_failed_exit, _find_hung_restart, find_outage, _find_silent_node):
+        causes = (_find_dead_server, _find_failed_exit, _find_hung_restart)
+        for find in (*causes, find_outage, _find_silent_node, _find_lasting_refusal):
             if finding := find(recording):
                 return finding
 
@@ -98,6 +102,28 @@ def _find_silent_node(recording: Recording) -> CheckResult | None:
         return None
     ignored = ignored_in_simulation(recording)
     return report_ignored_requests(recording, ignored, although="it was running") if ignored else None
+
+
+def _find_lasting_refusal(recording: Recording) -> CheckResult | None:
+    """Find a node or an account that refuses for good what the balances allow."""
+    if not (lasting := lasting_refusals(recording)):
+        return None
+    calls, node, account = lasting[0]
+    first, last = calls[0], calls[-1]
+    scope = f"through {node}" if node else f"from {account}"
+    why = (
+        f"No {first.invoked.f} {scope} succeeded after {first.invoked.time / NS_PER_S:.3f} s. "
+        f"{len(calls)} were refused, although reads showed enough for them."
+    )
+    return overdue(
+        why,
+        *(operation_evidence(call.last, f"{call.last.node} refused {call.invoked.f}") for call in (first, last)),
+        since_ns=first.invoked.time,
+        waits_for=recording.info.nodes,
+        # A lock of an unfinished request may explain the refusals for a while.
+        needs_ns=to_ns(max(recording.info.timeout, recording.info.recovery)),
+        refused=len(calls),
+    )
 
 
 def _failed_exits(recording: Recording) -> list[Exited]:

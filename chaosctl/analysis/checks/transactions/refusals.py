@@ -9,14 +9,18 @@ node may refuse to withdraw 80, but not to withdraw 60.
 
 import math
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable
-from itertools import accumulate
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import client_name, event_evidence, operation_evidence
+from chaosctl.analysis.checks.evidence import client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
-from chaosctl.analysis.history.balances import legs_of, opening_balances, transfer_calls, uses_database_server
+from chaosctl.analysis.history.balances import (
+    RunningTotal,
+    legs_of,
+    opening_balances,
+    transfer_calls,
+    uses_database_server,
+)
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.event_types.transactions import (
@@ -52,11 +56,14 @@ class RefusalsJustified:
             return passed("Disks lost data, which can justify any refusal. None was compared with the balances.")
 
         requests = _UnsuccessfulRequests(transfer_calls(recording))
+        compared = 0
         for refusal in refusals:
             candidates = requests.candidates(refusal)
+            compared += bool(candidates)
             if candidates and not any(_is_justified(recording, call, refusal.time) for call in candidates):
                 return _report_needless_refusal(refusal, candidates[-1])
-        return passed("Every refusal had a reason.", refused=len(refusals))
+        why = f"{count_text(compared, 'refusal')} compared: the balances can explain each."
+        return passed(why if compared else "No refusal had to be compared with the balances.", refused=len(refusals))
 
 
 def _report_needless_refusal(refusal: Decided, call: Call) -> CheckResult:
@@ -145,26 +152,13 @@ class _Change(NamedTuple):
         return min(self.committed_ns, self.aborted_ns)
 
 
-class _RunningTotal:
-    """Prefix sums of amounts, each given as (time in nanoseconds, amount)."""
-
-    def __init__(self, amounts: Iterable[tuple[int, int]]) -> None:
-        ordered = sorted(amounts)
-        self._times_ns = [time_ns for time_ns, _ in ordered]
-        self._totals = list(accumulate((amount for _, amount in ordered), initial=0))
-
-    def before(self, time_ns: int) -> int:
-        """Return the sum of the amounts before this time."""
-        return self._totals[bisect_left(self._times_ns, time_ns)]
-
-
 class _PendingTotal:
     """Sums up the changes that are prepared, but neither committed nor aborted."""
 
     def __init__(self, changes: list[_Change]) -> None:
         # A change without a prepare begins when it ends, so that every change is added before it is subtracted.
-        self._begun = _RunningTotal((min(change.prepared_ns, change.ended_ns), change.amount) for change in changes)
-        self._ended = _RunningTotal((change.ended_ns, change.amount) for change in changes)
+        self._begun = RunningTotal((min(change.prepared_ns, change.ended_ns), change.amount) for change in changes)
+        self._ended = RunningTotal((change.ended_ns, change.amount) for change in changes)
 
     def during(self, start_ns: int, end_ns: int) -> int:
         """Return the sum of those that were pending at some moment of a closed interval."""
@@ -176,7 +170,7 @@ class _AccountHistory:
     """The changes of one account, summed up once so that each refusal needs only binary searches."""
 
     def __init__(self, changes: list[_Change]) -> None:
-        self.committed = _RunningTotal((change.committed_ns, change.amount) for change in changes)
+        self.committed = RunningTotal((change.committed_ns, change.amount) for change in changes)
         self.debits = _PendingTotal([change for change in changes if change.amount < 0])
         self.credits = _PendingTotal([change for change in changes if change.amount > 0])
 
