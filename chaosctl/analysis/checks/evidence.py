@@ -82,6 +82,11 @@ def count_text(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
+def with_exception(claim: str, count: int, noun: str, excuse: str) -> str:
+    """Return the sentence of a passed check, with the `count` things that it has excused, if any."""
+    return f"{claim}, except {count_text(count, noun)} {excuse}." if count else f"{claim}."
+
+
 # The operations of clients, in words.
 
 

@@ -176,7 +176,9 @@ class LeaderAgreed:
             if agree_on_running_leader:
                 agreed_until_ns = next_view.time_ns if next_view else info.end_ns
                 if agreed_until_ns >= window_start_ns:
-                    return passed(f"At the end, all members named {leaders.pop()} as leader.", members=len(running))
+                    return passed(
+                        f"At the end, all running members named {leaders.pop()} as leader.", members=len(running)
+                    )
 
         final_view = views[-1]
         names = ", ".join(f"{node}: {final_view.leader_of(node) or 'none'}" for node in sorted(members))

@@ -86,7 +86,7 @@ class OneLeaderServes:
                     f" {highest.finish.node} had completed one of epoch {highest.finish.epoch}."
                 )
                 return violated(why, *highest.evidence(), *task.evidence())
-        return passed("No old leader completed a task.", served=len(tasks))
+        return passed("No old leader completed a new task.", served=len(tasks))
 
 
 class RecoveryPoint:

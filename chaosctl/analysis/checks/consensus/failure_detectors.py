@@ -58,7 +58,9 @@ class StrongCompleteness:
                 return violation
             inconclusive = suspected_on_busy_machine(violation, recording)
 
-        why = "Every node that stayed down was suspected by all running nodes."
+        why = f"Every node that stayed down for {allowed_ns / NS_PER_S:g} s was suspected by all running nodes."
+        if not crashes:
+            why = "No node stayed down for so long that it had to be suspected."
         return inconclusive or passed(why, pairs=len(watches), crashes=len(crashes))
 
 
@@ -81,7 +83,7 @@ class EventualAccuracy:
             suspected_throughout = intersect_spans(watch.suspecting, [window]) == [window]
             if ran_throughout and suspected_throughout:
                 return _report_lasting_suspicion(watch, end_ns)
-        return passed("At the end, every node trusted all running nodes.", pairs=len(watches))
+        return passed("At the end, no running node was under lasting suspicion.", pairs=len(watches))
 
 
 class _Crash(NamedTuple):

@@ -51,7 +51,9 @@ class LogAgreement:
             if previous_index is not None and event.index not in (previous_index, previous_index + 1):
                 why = f"{event.node} applied index {event.index} right after index {previous_index}."
                 return violated(why, _applied_evidence(event))
-        return passed("All nodes applied the same log.", indexes=len(by_index), applied=event_count)
+        return passed(
+            "No two nodes applied different commands at one index.", indexes=len(by_index), applied=event_count
+        )
 
 
 class LogMatching:

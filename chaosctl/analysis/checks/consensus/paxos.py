@@ -132,7 +132,7 @@ class Agreement:
                 both = f"{value_text(first.value)} and {value_text(choice.value)}"
                 why = f"Two values were chosen for slot {choice.slot}: {both}."
                 return violated(why, *map(_source_evidence, (*first.sources, *choice.sources)))
-        return passed("One value was chosen for every slot.", slots=len(by_slot), choices=len(choices))
+        return passed("No slot had two chosen values.", slots=len(by_slot), choices=len(choices))
 
 
 class Validity:

@@ -56,7 +56,8 @@ class HintsDelivered:
                     waits_for=(node, home),
                     needs_ns=_handoff_ns(recording),
                 )
-        return passed("Every write that a node kept for another one was delivered.", hints=len(hints))
+        why = f"Nodes delivered every write that they had kept for another node by {settled_ns / NS_PER_S:.3f} s."
+        return passed(why if hints else "No node had a write of another node to deliver.", hints=len(hints))
 
 
 def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:

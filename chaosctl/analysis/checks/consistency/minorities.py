@@ -48,7 +48,9 @@ class MinoritySilent:
             # The lease must expire first. After that, clients get one second to send requests.
             advice = f"Cut off a minority for at least {1 + recording.info.lingers:g} s."
             return untested(f"Clients sent no operation to a side without a majority. {advice}")
-        return passed("No side without a majority completed an operation.", sides=len(sides), asked=request_count)
+        when = f"over {recording.info.lingers:g} s into" if recording.info.lingers else "during"
+        why = f"No side without a majority completed an operation that began {when} a partition."
+        return passed(why, sides=len(sides), asked=request_count)
 
 
 class _Minority(NamedTuple):

@@ -77,7 +77,7 @@ class EventualReads:
 
         if not hits:
             return too_few_operations(recording, "No read found a value.")
-        return passed("Every read returned a value that the promise allows.", reads=len(hits))
+        return passed("Every value that a read returned is one that the promise allows.", reads=len(hits))
 
 
 def _is_miss(read: Call) -> bool:

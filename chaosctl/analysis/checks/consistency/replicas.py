@@ -50,7 +50,7 @@ class Convergence:
         compared_keys = sum(len({read.invoked.node for read in reads}) > 1 for reads in reads_by_key.values())
         if not compared_keys:
             return too_few_final_reads(recording, "No key has final reads from two nodes.")
-        return passed("At the end, all replicas were equal.", keys=compared_keys)
+        return passed("At the end, all replicas that answered were equal.", keys=compared_keys)
 
 
 class NoLostUpdate:
@@ -80,7 +80,7 @@ class NoLostUpdate:
             *_find_wrong_sums(recording, finals),
         ]
         if not losses:
-            return passed("Every acknowledged update was kept.", updates=update_count)
+            return passed("No final read lacks an acknowledged update.", updates=update_count)
         further_losses = f" {len(losses) - 1} more updates are missing." if len(losses) > 1 else ""
         evidence = (operation_evidence(loss.call.last, loss.text) for loss in losses[:MAX_EXAMPLES])
         finding = violated(f"{losses[0].text}.{further_losses}", *evidence, lost=len(losses))
@@ -110,7 +110,7 @@ class NoResurrection:
                 if removal := removals.get(json_key([key, element])):
                     finding = _report_resurrection(removal, read, element)
                     return overdue_in_final_read(recording, read, removal.last.time, finding)
-        return passed("No removed element came back.", removals=len(removals))
+        return passed("No final read has a removed element.", removals=len(removals))
 
 
 # Replicas that differ, or agree on a wrong value.

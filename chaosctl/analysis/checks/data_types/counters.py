@@ -57,7 +57,7 @@ class CounterCurrent:
         if any(call.invoked.value < 0 for call in calls_of(recording, "add")):
             return not_applicable(recording, "This counter can also shrink.")
         stale_read = _find_stale_read(recording.info.initial or 0, adds, reads)
-        return stale_read or passed("Every read included all earlier adds.", reads=len(reads))
+        return stale_read or passed("Every read included all adds acknowledged before it.", reads=len(reads))
 
 
 def _find_read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) -> CheckResult | None:

@@ -56,7 +56,7 @@ class Kafka:
         why = history.why_final_polls_incomplete(recording)
         if why is not None:
             return still_settling(recording, why, **counts)
-        return passed("Every message kept its offset, and every node returned it.", **counts)
+        return passed("Every node returned each acknowledged message at its offset.", **counts)
 
 
 class _Message(NamedTuple):

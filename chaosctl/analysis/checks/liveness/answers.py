@@ -44,7 +44,8 @@ class Answers:
             return too_few_operations(recording, "Nothing was compared: no node read a request.")
         ignored = ignored_without_faults(recording, requests)
         if len(ignored) < MIN_IGNORED_REQUESTS:
-            return passed("Every node answered.", requests=len(requests))
+            why = f"No node ignored {MIN_IGNORED_REQUESTS} or more requests without a fault or loss to excuse it."
+            return passed(why, requests=len(requests))
         if unusable_output := _find_unusable_output(recording, ignored[0].node):
             return unusable_output
         return report_ignored_requests(recording, ignored, although="no fault was near")
@@ -63,7 +64,7 @@ class DurableAnswers:
             why = f'{early[0].node} answered "{early[0].answer}" before its disk had what the request changed.'
             evidence = (event_evidence(event, "answered too early") for event in early[:MAX_EXAMPLES])
             return violated(why, *evidence, answers=len(early))
-        return passed("Every answer came after the sync.")
+        return passed("No node reported an answer before its sync.")
 
 
 def _find_unusable_output(recording: Recording, node: str) -> CheckResult | None:

@@ -13,7 +13,14 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, event_evidence, operation_evidence, value_text
+from chaosctl.analysis.checks.evidence import (
+    MAX_EXAMPLES,
+    client_name,
+    event_evidence,
+    operation_evidence,
+    value_text,
+    with_exception,
+)
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.transactions.conservation import audit_evidence
 from chaosctl.analysis.checks.transactions.transfers import legs_text
@@ -72,7 +79,12 @@ def _judge_commits(recording: Recording) -> CheckResult:
     outcomes = Counter(call.outcome for group in calls.values() for call in group)
     if not outcomes["ok"]:
         return too_few_operations(recording, "No client received the outcome of a transaction.")
-    why = "Every acknowledged request took effect, and no refused one did."
+    unfinished = sum(
+        max(0, sum(call.outcome == "ok" for call in calls[legs]) - sum(each.is_committed for each in group))
+        for legs, group in transactions.items()
+    )
+    claim = "No refused request took effect, and every acknowledged one did"
+    why = with_exception(claim, unfinished, "request", "still in progress")
     return passed(why, ok=outcomes["ok"], transfers=outcomes.total())
 
 

@@ -19,7 +19,7 @@ prepare until it commits or aborts. A *heuristic decision* ends that doubt witho
 from operator import attrgetter
 
 from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, untested_if_disk_lost
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.conservation import audit_evidence
 from chaosctl.analysis.history.balances import Replay, replays_of
@@ -70,7 +70,9 @@ class AtomicCommit:
         if not committed:
             return too_few_operations(recording, "No transaction was committed.", transactions=len(transactions))
         counts = {"transactions": len(transactions), "committed": len(committed)}
-        why = "Every transaction had the same outcome on all participants."
+        partial = sum(bool(_uncommitted_participants(transaction)) for transaction in committed)
+        claim = "Every transaction that one participant committed was committed by all"
+        why = with_exception(claim, partial, "transaction", "still in progress")
         return _find_missing_commit(recording, committed) or passed(why, **counts)
 
 
@@ -110,7 +112,9 @@ class NothingInDoubt:
         stuck = [prepare for prepare in open_prepares if prepare.time <= cutoff_ns]
         counts = {"prepared": len(prepared), "in_doubt": len(stuck)}
         if not stuck:
-            return passed("At the end, no transaction was in doubt.", **counts)
+            claim = "At the end, no transaction was in doubt"
+            late_count = len({prepare.gid for prepare in open_prepares})
+            return passed(with_exception(claim, late_count, "transaction", "prepared too late to judge"), **counts)
 
         oldest = min(stuck, key=attrgetter("time"))
         seconds = (recording.info.end_ns - oldest.time) / NS_PER_S
@@ -136,7 +140,9 @@ class NothingReserved:
 
         leaks = [frozen for frozen in lists if frozen.accounts]
         if not leaks:
-            return passed("At the end, no money was reserved.", audits=len(lists))
+            claim = "At the end, no node had money reserved"
+            why = with_exception(claim, len(last_events) - len(lists), "node", "with a transaction in progress")
+            return passed(why, audits=len(lists))
         amounts = ", ".join(f"{amount} of {account}" for account, amount in leaks[0].accounts.items())
         why = f"At the end, {leaks[0].node} still reserves {amounts}, but no transaction needs it."
         evidence = event_evidence(leaks[0], f"still had {amounts} reserved")
@@ -167,8 +173,9 @@ class HeuristicsTold:
                 evidence = event_evidence(event, text)
                 finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
                 return untested_if_disk_lost(recording, finding)
-        why = "Nodes reported every wrong heuristic decision." if heuristics else "No node decided heuristically."
-        return passed(why, **counts)
+        claim = "Nodes reported every wrong heuristic decision" if heuristics else "No node decided heuristically"
+        untold = len(wrong.keys() - damage_reports.keys())
+        return passed(with_exception(claim, untold, "decision", "made too late to judge"), **counts)
 
 
 # Atomicity.
@@ -214,13 +221,17 @@ def _find_missing_commit(recording: Recording, committed: list[Transaction]) -> 
     dead_gids = dead_letters(recording)
     inconclusive = None
     for transaction in committed:
-        missing = sorted(transaction.participants - {commit.node for commit in transaction.events_of_type(Committed)})
+        missing = _uncommitted_participants(transaction)
         if missing and transaction.is_decided_by(cutoff_ns):
             if transaction.gid not in dead_gids:
                 return _report_partial_commit(recording, transaction, missing)
             why = f"{transaction.gid} is a dead letter, and {', '.join(missing)} may still commit it."
             inconclusive = untested(f"{why} {REDELIVER_ADVICE}")
     return inconclusive
+
+
+def _uncommitted_participants(transaction: Transaction) -> list[str]:
+    return sorted(transaction.participants - {commit.node for commit in transaction.events_of_type(Committed)})
 
 
 def _report_partial_commit(recording: Recording, transaction: Transaction, missing: list[str]) -> CheckResult:

@@ -114,7 +114,7 @@ def _judge_replicas(audits: list[Audit], expected: int) -> CheckResult:
         if total != expected:
             why = f"The accounts of {audit.node} add up to {total} instead of {expected}."
             return violated(why, audit_evidence(audit))
-    return passed("On every node, the accounts add up to the opening total.", total=expected)
+    return passed("In every final audit, the accounts add up to the opening total.", total=expected)
 
 
 def _judge_shards(recording: Recording, audits: list[Audit], opening: dict[str, int]) -> CheckResult:
@@ -175,7 +175,8 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
 
     change_by_gid = _audited_change_by_gid(replays, unit)
     if surplus == sum(change_by_gid[gid] for gid in in_progress):
-        return passed("The final audits add up, including transfers in progress.", on_their_way=surplus)
+        why = f"The final audits are off by {surplus:+} units of {unit}, which transfers in progress explain."
+        return passed(why, on_their_way=surplus)
 
     # A database server shows a commit before its node reports it. So an audit may include a transaction that is still
     # "in doubt" in the recording: prepared, but neither committed nor aborted.

@@ -24,7 +24,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, event_evidence, operation_evidence
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.checks.transactions.transfers import changes_text
 from chaosctl.analysis.history.balances import (
@@ -69,7 +69,8 @@ class LocalConservation:
         if not compared_count:
             why = "No audit could be compared: the commits before it are not fully known."
             return too_few_operations(recording, why)
-        return passed("Every audit fits the transactions that its node had committed.", audits=compared_count)
+        why = f"{count_text(compared_count, 'audit')} compared: each fits the transactions that its node had committed."
+        return passed(why, audits=compared_count)
 
 
 class NoOverdraft:
@@ -88,7 +89,9 @@ class NoOverdraft:
         commit_count = sum(map(len, commits_by_node(recording).values()))
         if not audits and not commit_count:
             return too_few_operations(recording, "No audit succeeded, and no node committed a transaction.")
-        return passed("No account balance fell below zero.", audits=len(audits), commits=commit_count)
+        return passed(
+            "No audit and no reported commit showed a balance below zero.", audits=len(audits), commits=commit_count
+        )
 
 
 # Audits that the commits do not explain.

@@ -13,7 +13,7 @@ A message that has not arrived by the end of the grace period is overdue.
 from operator import attrgetter
 
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE, untested_if_disk_lost
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.deliveries import (
     AcknowledgedMessage,
@@ -73,9 +73,9 @@ class NothingLeft:
             why = f"{oldest.node} still held message {oldest.message} at the end, {held_s:.3f} s after it stored it."
             return _report_stuck_message(recording, oldest, why, f"stored {oldest.message}", counts)
 
-        if dead_letter_count:
-            return passed("At the end, only dead letters were left.", **counts)
-        return passed("At the end, no message was left.", **counts)
+        claim = "At the end, only dead letters were left" if dead_letter_count else "At the end, no message was left"
+        late_count = sum(isinstance(event, MessageStored) for event in states)
+        return passed(with_exception(claim, late_count, "message", "stored too late to judge"), **counts)
 
 
 class AcknowledgedMessages:
@@ -95,7 +95,9 @@ class AcknowledgedMessages:
 
         all_messages_text = f"{len(messages)} messages that {_broker_text(recording)} acknowledged"
         if not waiting:
-            return passed(f"The consumers received all {all_messages_text}.", **counts)
+            received = sum(message.processed_ns is not None for message in messages)
+            rest = " The rest were withdrawn, or came too late to judge." if received < len(messages) else ""
+            return passed(f"The consumers received {received} of the {all_messages_text}.{rest}", **counts)
         if lost:
             return overdue(
                 f"{len(lost)} of {all_messages_text} were lost.",

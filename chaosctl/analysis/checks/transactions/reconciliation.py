@@ -15,7 +15,7 @@ finding fails it.
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import untested_if_disk_lost
-from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.evidence import event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.deliveries import (
     acknowledged_messages,
@@ -66,10 +66,12 @@ class ReconcilesExactly:
             return untested_if_disk_lost(recording, finding)
 
         if injected:
-            return passed("Nodes reported every injected error, and no other.", **counts)
+            claim = "Nodes reported only real errors, and every injected one"
+            unreported = len(injected.keys() - reported.keys())
+            return passed(with_exception(claim, unreported, "error", "injected too late to judge"), **counts)
         if reported:
-            return passed("Nodes reported every message that the broker lost.", **counts)
-        return passed("There was no error, and none was reported.", **counts)
+            return passed("Nodes reported only messages that the broker had lost.", **counts)
+        return passed("No error was injected, and none was reported.", **counts)
 
 
 class _Discrepancy(NamedTuple):

@@ -72,7 +72,7 @@ class OrdersKept:
             if missing := _unlisted_orders(orders, [book]):
                 finding = _report_lost_orders(missing, len(orders), book)
                 return overdue_in_final_read(recording, book, missing[0].last.time, finding)
-        return passed("Every storefront lists all acknowledged orders.", orders=len(orders))
+        return passed("Every storefront that answered lists all acknowledged orders.", orders=len(orders))
 
 
 class OrdersSettled:
@@ -104,7 +104,7 @@ class SoldOnce:
             return violation
         if not sales:
             return too_few_operations(recording, "No item was sold.")
-        return passed("No order was sold or charged twice.", sold=len(sales))
+        return passed("The final reads show no order that was sold or charged twice.", sold=len(sales))
 
 
 class NeverOversold:
@@ -125,7 +125,7 @@ class NeverOversold:
             if count > units:
                 why = f"{count} units of item {item} were sold, but only {units} existed."
                 return violated(why, *_sales_evidence(sales, item), oversold=count - units)
-        return passed("No more units were sold than existed.", sold=len(sales))
+        return passed("The final reads show no more sold units than existed.", sold=len(sales))
 
 
 class SoftStateBounded:

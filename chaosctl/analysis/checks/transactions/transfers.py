@@ -31,7 +31,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, ove
 
 
 class EventualAtomicity:
-    """At the end, each transfer is complete, or its money is back."""
+    """At the end, each transfer from before the grace period is complete, or its money is back."""
 
     rank = Rank.DATA
     needs = (Reported("committed"), CompleteRun())
@@ -42,11 +42,13 @@ class EventualAtomicity:
         requested = {event.gid: event.legs for event in events_of(recording, AcceptedTransfer)}
         due = [transfer for transfer in transfers if transfer.commits[0].event.time <= cutoff_ns]
         unfinished = [transfer for transfer in due if not transfer.is_finished(requested.get(transfer.gid))]
+        open_count = sum(not transfer.is_finished(requested.get(transfer.gid)) for transfer in transfers)
         counts = {"transfers": len(transfers), "half": len(unfinished)}
-        if not due and not any(transfer.is_finished(requested.get(transfer.gid)) for transfer in transfers):
+        if not due and open_count == len(transfers):
             return too_few_operations(recording, "Every transfer was still in progress when the run ended.")
         if not unfinished:
-            return passed("Every transfer is complete or undone.", **counts)
+            why = f"{len(transfers) - open_count} of {len(transfers)} transfers are complete or undone."
+            return passed(f"{why} The rest began too late to judge." if open_count else why, **counts)
 
         # A transfer on which nodes still work is slow, but not stuck. So report the one that has been idle the longest.
         idle_since_ns = last_activity_ns(recording)
@@ -62,7 +64,7 @@ class EventualAtomicity:
 
 
 class AcksSettled:
-    """At the end, an acknowledged transfer is complete or undone, and a refused one has no effect."""
+    """Nodes accept each acknowledged transfer, and no refused one. `eventual-atomicity` checks that it then ends."""
 
     needs = (Reported("accepted_transfer"), CompleteRun())
 
@@ -81,7 +83,7 @@ class AcksSettled:
         acknowledged = sum(call.outcome == "ok" for group in calls.values() for call in group)
         if not acknowledged:
             return too_few_operations(recording, "No transfer was acknowledged.")
-        why = "Every acknowledged transfer is complete or undone, and no refused one took effect."
+        why = "Nodes had accepted every acknowledged transfer, and no refused one."
         return passed(why, ok=acknowledged, accepted=len(by_gid))
 
 
