@@ -14,6 +14,7 @@ from typing import Any, get_type_hints
 from pydantic import BaseModel
 
 from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.analysis.metrics.consistency import LostWrites
 from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
 from chaosctl.experiment.toml.docstrings import key_docstrings
@@ -60,6 +61,35 @@ A duration is a string with a unit: `"250ms"`, `"5s"`, `"2m"`. A share is a numb
 """
 
 
+METRIC_RULES = """### The phase of an operation
+
+An operation counts in the phase in which it was due, even if it ends in a later one. There are two exceptions:
+
+- A fault starts while the operation is still within its usual latency, and it then fails or is slow. It counts in
+  `faults`.
+- It is due just before a fault ends, and gets its answer after that, at the usual latency. It counts in `after`,
+  unless its node gave similar answers during the fault.
+
+The usual latency is up to four times the median without faults. An answer that had to wait for the end of a fault
+counts in `faults`, and is no success there. Without a `rate`, a slow operation is divided among the phases by its
+time in each. `throughput` counts an operation when it completes, `stale-reads` when it is sent, and `lost-writes`
+when it is acknowledged.
+
+### Lower bounds
+
+When `duration` is over, chaosctl repairs what the file has left broken: it restarts nodes, heals partitions, and ends
+all other faults. A time that this repair cuts off is a lower bound, shown as `>=`. A `max` on it fails if it is
+exceeded, and is `unknown` otherwise. To get an exact time, end the fault in the file, with `restart_after` or its own
+`duration`.
+
+A time is cut off if it began before the repair and was not seen to end before it. It must also be longer than every
+such time that began after the last fault's start and ended before the repair. Times that start at the repair, such as
+`recovery-time`, stay exact.
+
+### Lost writes
+"""
+
+
 def reference() -> str:
     """Return the text of reference.md."""
     lines = [INTRODUCTION]
@@ -93,7 +123,7 @@ def reference() -> str:
         if topic == "checks":
             levels = ", ".join(f"`{level}`" for level in LEVELS)
             lines += [f"The levels of `isolation`, which `chaosctl list checks isolation` explains: {levels}.", ""]
-    return "\n".join(lines)
+    return "\n".join([*lines, METRIC_RULES, *_prose(LostWrites), ""])
 
 
 def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
