@@ -91,7 +91,8 @@ def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
     event and replies, all at the same time. The reader expects the event between the two messages.
 
     So the messages keep their order, and every other row waits. The rows of an actor are released just before the next
-    message that it sends. Faults are released just before a dropped message. Rows that still wait come last.
+    message that it sends, unless they are events that came after that. Faults are released just before a dropped
+    message. Rows that still wait come last.
 
     `simultaneous` must yield the messages after all other rows. `merge` does so, because they are its last input.
     """
@@ -101,7 +102,11 @@ def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
             waiting[_actor(row)].append(row)
             continue
         if row.status == "sent":
-            yield from waiting.pop(row.process, ())
+            own = waiting.pop(row.process, [])
+            later = [each for each in own if isinstance(each, EventRow) and 0 < row.id <= each.after_message]
+            yield from own[: len(own) - len(later)]
+            if later:
+                waiting[row.process] += later
         elif row.status == "dropped":
             yield from waiting.pop(_FAULT_ACTOR, ())
         yield row

@@ -125,7 +125,7 @@ class Conductor:
         if self.journal.has_begun and not self.load_end_ns:
             self._end_faults()
         self.commands.finish()
-        self.lateness.record_delays(self.router.message_count)
+        self.lateness.record_delays(self.journal.message_count)
         self.lateness.record_lag(self.clients.tally)
         if not self.journal.has_begun:
             self.journal.begin()  # Writes the buffered rows of a system that did not start.

@@ -94,6 +94,8 @@ class EventRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     """How often the node had restarted."""
     id: str = ""
     """`node/incarnation/number`, by which duplicates are dropped."""
+    after_message: int = 0
+    """The id of the last message that was sent before it. This orders an event and a message with the same time."""
     fields: dict[str, Any] = {}
 
 

@@ -31,8 +31,8 @@ class AdapterRouter(Router):
 
     def new_message_id(self) -> int:
         """Count a message between services, and return its id."""
-        self.message_count += 1
-        return self.message_count
+        self._journal.message_count += 1
+        return self._journal.message_count
 
     def send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Route a request or its answer.

@@ -123,8 +123,6 @@ class Router:
         maelstrom_services: Mapping[str, Service],
     ) -> None:
         self.network = network
-        self.message_count = 0
-        """Messages sent so far, which is also the id of the latest."""
         self.on_peer_message: Callable[[str], None] = lambda _sender: None
         """Called with each node that sends a message to a node or to a Maelstrom service."""
         self.runtime = runtime
@@ -217,9 +215,9 @@ class Router:
 
     def send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Log a message, show it to the listener, and let the network decide what becomes of it."""
-        self.message_count += 1
+        self._journal.message_count += 1
         now_ns = self.runtime.now_ns()
-        message = MessageInTransit(self.message_count, sender, envelope.dest, header.type, len(line))
+        message = MessageInTransit(self._journal.message_count, sender, envelope.dest, header.type, len(line))
         if self._logs_messages:
             self._log_sent(message, envelope, header, now_ns)
         if header.type in self._listener.wanted_types:

@@ -40,6 +40,8 @@ class Journal:
         self.zero_ns = 0
         """Time 0 on the runtime's clock, once the run has begun."""
         self.is_history_closed = False
+        self.message_count = 0
+        """Messages sent so far, which is also the id of the latest. The router counts them."""
         self.problems: Counter[tuple[str, str]] = Counter()
         """Counts by node and kind of problem."""
         self.first_malformed_lines: dict[str, Problem] = {}
@@ -102,6 +104,7 @@ class Journal:
 
     def record(self, row: EventRow) -> None:
         """Record an event that is already stamped with `now_ns()`."""
+        row.after_message = self.message_count
         if self.has_begun:
             self.recorder.event(row)
         else:
