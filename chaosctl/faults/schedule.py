@@ -253,6 +253,9 @@ class Schedule:
         fault = planned.fault
         if occurrence.number == UNNUMBERED:
             occurrence.number = next(self._occurrence_numbers)
+        if occurrence.fired_by and fault.when and (awaited := fault.when.message or fault.when.event):
+            # The diagram shows the exchange in which the trigger fired. A point has an event of its own for that.
+            occurrence.details |= {"fired_by": [occurrence.fired_by, awaited]}
         self._log(
             planned,
             occurrence.number,
