@@ -37,7 +37,7 @@ class Message(msgspec.Struct, kw_only=True, omit_defaults=True, tag_field="type"
     A clause between commas is left out if its field is empty. By default, an arrow has the type and two short fields.
     """
     is_periodic: ClassVar[bool] = False
-    """Whether it is a heartbeat, a poll or the answer to one. Diagrams leave these out."""
+    """Whether it is a heartbeat, a poll or the answer to one. A diagram shows it only as the cause of another row."""
 
 
 class Request(Message, kw_only=True):

@@ -140,7 +140,7 @@ def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
     assert len(lines) <= 2 * ROWS
     assert all(len(line) <= 80 and line.isprintable() and line.isascii() for line in lines)
     assert any("reset)" in line for line in lines)
-    assert html.count('class="step ') == ROWS
+    assert ROWS - 1 <= html.count('class="step ') <= ROWS  # A step that opens a gap takes two rows.
     assert html.count("<script>") == 1  # The page's own.
 
 

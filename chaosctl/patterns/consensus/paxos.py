@@ -57,7 +57,7 @@ class Promise(Message):
     ballot: Ballot
     accepted: Proposal | None = None
 
-    caption = "promise {ballot}, has accepted {accepted}"
+    caption = "promise {ballot}, has accepted {accepted.value} in {accepted.ballot}"
 
 
 class Accept(Message):

@@ -9,8 +9,8 @@
 
 Start at `of_run.diagram_of`. A diagram is made in four stages:
 
-1. `threads` tells which operation caused each message, and `scene` chooses the time span and the operations to show.
+1. `threads` tells what caused each message, and `scene` chooses the time span and the operations to show.
 2. `arrows` and `notes` turn the scene into `steps`, labelled by `words`. For an application, `request` does 1 and 2.
-3. `diagram` chooses the steps that get a row.
+3. `plot` tells which steps matter most and what caused them. `diagram` gives rows to as many as fit with their causes.
 4. `text` and `html.sequence` draw the rows.
 """

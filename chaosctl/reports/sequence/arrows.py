@@ -1,22 +1,19 @@
 """Turns the operations and messages of a scene into arrows.
 
-    an operation    an arrow from the client, and one back, or a note if no answer came
-    a message       an arrow where it was sent, and another if it arrived late or twice
-
-Periodic messages such as heartbeats get no arrow, unless they are evidence or made a leader step down.
+an operation    an arrow from the client, and one back, or a note if no answer came
+a message       an arrow where it was sent, and another if it arrived late or twice
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
-from chaosctl.reports.sequence.threads import Delivered, Emitted, Sent
+from chaosctl.reports.sequence.threads import Delivered, Sent
 from chaosctl.reports.sequence.words import answer_words, request_words, words_for
 from chaosctl.support.units import NS_PER_MS
 
@@ -25,8 +22,6 @@ FAR_CLIENT = f"{CLIENT} "
 
 MIN_LATE_NS = 20 * NS_PER_MS
 """A message that a fault delayed for longer gets a second row where it arrives."""
-
-MAX_LEADER_CHANGES = 6
 
 
 class Arrows:
@@ -37,8 +32,8 @@ class Arrows:
         self._far_side = far_side
         self._captions = recording.info.message_captions
         self._clients = {row.client for row in recording.operations}
+        self._crashes = [row for row in recording.faults if (row.kind, row.phase) == ("crash", "applied")]
         self._faults_at_a_type = {row.occurrence for row in recording.faults if _aims_at_a_message_type(row)}
-        self._leadership_messages = {message.row.id for message in _causes_of_leader_changes(recording, scene)}
         followed = [message for message in scene.messages if message.thread in scene.calls]
         self._requests = {message.thread: message for message in followed if message.row.process in self._clients}
         self._replies = {message.thread: message for message in followed if message.row.dest in self._clients}
@@ -79,6 +74,14 @@ class Arrows:
             rank=rank,
         )
 
+    def answer_before_crash(self, message: Sent) -> Operation | None:
+        """Return the completion that a reply brings, if its sender crashes before it arrives."""
+        call = self._scene.calls.get(message.thread) if message.thread is not None else None
+        if call is None or message is not self._replies.get(message.thread) or message.delivered_ns != call.ended_ns:
+            return None
+        crashes = (row for row in self._crashes if message.row.process in row.targets)
+        return call.completed if any(message.row.time <= row.time <= call.ended_ns for row in crashes) else None
+
     def of_departure(self, message: Sent) -> Iterator[Arrow]:
         """Yield the arrow of a message between nodes, or of a lost reply, which no operation shows."""
         if message.lost_because in ("loss", "cut") and message is self._replies.get(message.thread):
@@ -102,11 +105,9 @@ class Arrows:
         return FAR_CLIENT if node in self._far_side else CLIENT
 
     def _is_shown(self, message: Sent) -> bool:
-        row, scene = message.row, self._scene
-        if row.process == row.dest or row.process in self._clients or row.dest in self._clients:
-            return False
-        is_wanted = row.id in scene.evidence.messages or row.id in self._leadership_messages
-        return is_wanted or (not message.is_periodic and scene.includes(row.type, row.time, message.thread))
+        row = message.row
+        is_between_nodes = row.process != row.dest and self._clients.isdisjoint([row.process, row.dest])
+        return is_between_nodes and message in self._scene.actions
 
     def _arrow(self, message: Sent) -> Arrow:
         row = message.row
@@ -118,6 +119,7 @@ class Arrows:
             arrived_ns=message.delivered_ns or 0,
             lost=frozenset([row.dest] if message.lost_because else []),
             is_answer=row.in_reply_to is not None,
+            is_of_request=_is_new_broadcast(message),
             rank=self._rank(message),
             topic=row.type,
         )
@@ -126,13 +128,23 @@ class Arrows:
         scene = self._scene
         if message.row.id in scene.evidence.messages:
             return Rank.ESSENTIAL
+        if message.is_periodic:  # It is drawn for what it caused.
+            return Rank.REPEAT
         is_aimed_at = bool(message.faults & self._faults_at_a_type)
         is_of_evidence = message.thread in scene.evidence.calls
-        return Rank.CLUE if is_aimed_at or is_of_evidence or message.row.id in self._leadership_messages else Rank.STEP
+        return Rank.CLUE if is_aimed_at or is_of_evidence else Rank.STEP
 
 
 def _aims_at_a_message_type(fault: FaultRow) -> bool:
     return fault.phase == "applied" and "message" in (fault.details.get("match") or {})
+
+
+def _is_new_broadcast(message: Sent) -> bool:
+    """Return whether a broadcast for an operation reached a node. It is then no retry of an equal, earlier one."""
+    copies = [each for each in message.round if each.row.process != each.row.dest]
+    is_broadcast = len(copies) > 1 and all(each.row.process == message.row.process for each in copies)
+    has_arrived = any(each.delivered_ns is not None for each in copies)
+    return is_broadcast and has_arrived and (message.thread is not None or message.is_periodic)
 
 
 def _is_late(message: Sent) -> bool:
@@ -142,42 +154,3 @@ def _is_late(message: Sent) -> bool:
 def _with_remark(arrow: Arrow, remark: str, time_ns: int) -> Arrow:
     """Return a marked arrow that shows one moment of a message, and so takes no time itself."""
     return replace(arrow, time_ns=time_ns, arrived_ns=time_ns, remark=remark, is_marked=True)
-
-
-# The messages that explain a change of leader.
-
-
-def _causes_of_leader_changes(recording: Recording, scene: Scene) -> Iterator[Sent]:
-    """Yield the votes by which a node won the lead, and the message with a newer term by which it lost it."""
-    info = recording.info
-    names = info.leader_event, info.stepped_down_event
-    changes = [event for event in scene.events if event.row.event in names and scene.spans(event.row.time)]
-    for change in changes[:MAX_LEADER_CHANGES]:
-        if change.row.event == info.stepped_down_event:
-            yield from _news_of_later_term(recording, change)
-        else:
-            yield from _winning_exchange(change, scene.messages, info.periodic_messages)
-
-
-def _news_of_later_term(recording: Recording, resignation: Emitted) -> Iterator[Sent]:
-    """Yield the message that made a leader step down, if there is one."""
-    row = resignation.row
-    own_terms = [term.term for term in terms_of(recording) if term.node == row.node and term.start_ns < row.time]
-    for message in resignation.received:
-        term = message.fields.get("term", message.fields.get("epoch"))
-        if isinstance(term, int) and term > max(own_terms, default=0):
-            yield message
-            return
-
-
-def _winning_exchange(victory: Emitted, messages: Sequence[Sent], periodic_types: Sequence[str]) -> Iterator[Sent]:
-    """Yield the request whose answer made a node the leader, its copies to other nodes, and all their answers."""
-    received = [message for message in victory.received if message.row.type not in periodic_types]
-    if not received:
-        return
-    winning = (received[-1].request or received[-1]).row
-    for message in messages:
-        request = (message.request or message).row
-        is_alike = (request.process, request.type) == (winning.process, winning.type)
-        if is_alike and abs(request.time - winning.time) < NS_PER_MS and message.row.type not in periodic_types:
-            yield message

@@ -1,15 +1,18 @@
 """A sequence diagram, and which of its steps get a row.
 
-A run has thousands of steps (steps.py), and a reader wants about 25 rows. So `Diagram.rows` keeps the most important
-steps, and marks the gaps between them with a row such as "3 more arrows". Each row also has the state of every
-lifeline: running, leader, paused or down.
+A run has thousands of steps (steps.py), and a reader wants about 30 rows. So `Diagram.rows` keeps the most important
+steps, and marks the gaps between them with a row such as "3 more arrows". A step gets a row only together with all
+that caused it. Only a fault or the evidence of a failure keeps its row if there is no room for its causes.
+
+Each row also has the state of every lifeline: running, leader, paused or down.
 """
 
-from bisect import bisect_left
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from typing import Literal, NamedTuple
 
 from chaosctl.analysis.history.leadership import LeaderTerm
@@ -17,7 +20,7 @@ from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.reports.sequence.steps import MAX_LOOKBACK, Arrow, Note, Rank, Step, changes_situation, condense
 from chaosctl.support.text import plural
 
-ROWS = 25
+ROWS = 32
 
 MIN_OTHER_ROWS = 4
 """Besides the rows of `Rank.TURN` and above."""
@@ -72,11 +75,15 @@ class Diagram:
     faults: Sequence[FaultPeriod] = ()
     terms: Sequence[LeaderTerm] = ()
     wall: Wall | None = None
+    causes: Mapping[Step, Sequence[Step]] = field(default_factory=dict)
+    """The steps that directly led to each step."""
+    parts: Sequence[Sequence[Step]] = ()
+    """Steps that get rows together or not at all, the most important first. The other steps get the remaining rows."""
 
     def rows(self, limit: int = ROWS) -> list[Row]:
         """Return at most `limit` rows."""
         steps = self._joined_steps
-        kept = _most_important(steps, limit)
+        kept = self._most_important(limit)
         last_notes: dict[str, Note] = {}  # By lifeline. A note that is left out still changes the state.
         hidden_arrows = 0
         rows: list[Row] = []
@@ -88,7 +95,7 @@ class Diagram:
                 hidden_arrows = 0
                 continue
             hidden_arrows += isinstance(step, Arrow)
-            if hidden_arrows and rows and position + 1 in kept:  # Only a gap between two rows is marked.
+            if hidden_arrows and rows and (position + 1 in kept or position + 1 == len(steps)):
                 text = f"{hidden_arrows} more {plural(hidden_arrows, 'arrow')}"
                 gap = Note(time_ns=step.time_ns, text=text, kind="gap")
                 rows.append(self._row(gap, _moment_ns(steps, position), last_notes))
@@ -102,6 +109,73 @@ class Diagram:
     @cached_property
     def _joined_steps(self) -> list[Step]:
         return condense(map(self._after_restart, self.steps))
+
+    def _most_important(self, limit: int) -> set[int]:
+        """Return the positions of the steps to show in `limit` rows: the parts, then by rank, then near a key step."""
+        steps = self._joined_steps
+        if len(steps) <= limit:
+            return set(range(len(steps)))
+        key_positions = [position for position, step in enumerate(steps) if step.rank <= Rank.TURN] or [0]
+        arrows_before = [0, *accumulate(isinstance(step, Arrow) for step in steps)]
+        kept: set[int] = set()
+
+        def priority(position: int) -> tuple[Rank, int, int]:
+            after = bisect_left(key_positions, position)
+            neighbours = key_positions[max(0, after - 1) : after + 1]
+            return steps[position].rank, min(abs(position - key) for key in neighbours), -position
+
+        def keep_if_room(positions: set[int]) -> None:
+            gaps = pairwise([*sorted(kept | positions), len(steps)])
+            marks = sum(arrows_before[below] > arrows_before[above + 1] for above, below in gaps)
+            if len(kept | positions) + marks <= limit:
+                kept.update(positions)
+
+        ranked = sorted(range(len(steps)), key=priority)
+        for position in ranked[: 4 * limit]:
+            if steps[position].rank == Rank.ESSENTIAL:
+                keep_if_room({position})
+        parts = [self._positions_of(part) for part in self.parts]
+        for part in parts:
+            keep_if_room(self._with_causes(part))
+        # A step that opens a new gap takes two rows. If it does not fit, one of the next few candidates still may.
+        in_parts = set().union(*parts)
+        others = [position for position in ranked if position not in in_parts and steps[position].rank < Rank.REPEAT]
+        for position in others[: 4 * limit]:
+            keep_if_room(self._with_causes({position}))
+        # A gap of one step is pointless: its mark takes as much room as the arrow that it hides.
+        for position in sorted(kept):
+            if position + 2 in kept and isinstance(steps[position + 1], Arrow):
+                keep_if_room(self._with_causes({position + 1}))
+        return kept
+
+    def _with_causes(self, positions: set[int]) -> set[int]:
+        found, new = set(positions), positions
+        while new:
+            new = set().union(*(self._causes_by_position.get(position, ()) for position in new)) - found
+            found |= new
+        return found
+
+    @cached_property
+    def _causes_by_position(self) -> dict[int, set[int]]:
+        causes: defaultdict[int, set[int]] = defaultdict(set)
+        for step, earlier in self.causes.items():
+            if step in self._positions:
+                causes[self._positions[step]] |= self._positions_of(earlier)
+        return causes
+
+    def _positions_of(self, steps: Iterable[Step]) -> set[int]:
+        return {self._positions[step] for step in steps if step in self._positions}
+
+    @cached_property
+    def _positions(self) -> dict[Step, int]:
+        """For each step, the position of the joined step that stands for it."""
+        joined = self._joined_steps
+        positions = {}
+        for step in self.steps:
+            moved = self._after_restart(step)
+            end = bisect_right(joined, moved.time_ns, key=lambda each: each.time_ns)
+            positions[step] = next(position for position in reversed(range(end)) if _shows(joined[position], moved))
+        return positions
 
     def _after_restart(self, step: Step) -> Step:
         """Draw a message where it arrived, if its receiver was still down when it was sent."""
@@ -148,25 +222,10 @@ def _moment_ns(steps: Sequence[Step], position: int) -> int:
     return step.time_ns
 
 
-def _most_important(steps: Sequence[Step], limit: int) -> set[int]:
-    """Return the positions of the steps to show in `limit` rows: by rank, and then those closest to a key step."""
-    key_positions = [position for position, step in enumerate(steps) if step.rank <= Rank.TURN] or [0]
-
-    def priority(position: int) -> tuple[Rank, int, int]:
-        after = bisect_left(key_positions, position)
-        neighbours = key_positions[max(0, after - 1) : after + 1]
-        return steps[position].rank, min(abs(position - key) for key in neighbours), -position
-
-    # A step that opens a new gap takes two rows. If it does not fit, one of the next few candidates still may.
-    kept: set[int] = set()
-    for position in sorted(range(len(steps)), key=priority)[: 4 * limit]:
-        if _row_count(steps, kept | {position}) <= limit:
-            kept.add(position)
-    # A gap of one step is pointless: its mark takes as much room as the arrow that it hides.
-    return kept | {position + 1 for position in kept if position + 2 in kept and isinstance(steps[position + 1], Arrow)}
-
-
-def _row_count(steps: Sequence[Step], kept: set[int]) -> int:
-    """Count a row for each kept step, and one for each gap that hides an arrow."""
-    gaps = [steps[above + 1 : below] for above, below in pairwise(sorted(kept))]
-    return len(kept) + sum(any(isinstance(step, Arrow) for step in gap) for gap in gaps)
+def _shows(joined: Step, step: Step) -> bool:
+    """Return whether a joined step includes a single one, if it is not later than that."""
+    if isinstance(joined, Arrow) and isinstance(step, Arrow):
+        has_ends = set(step.senders) <= set(joined.senders) and set(step.receivers) <= set(joined.receivers)
+        has_fate = step.lost == joined.lost.intersection(step.receivers)
+        return has_ends and has_fate and (joined.label, joined.remark) == (step.label, step.remark)
+    return type(joined) is type(step) and joined.text == step.text and set(step.lifelines) <= set(joined.lifelines)

@@ -7,7 +7,6 @@ an event                   a note on its node, if it is evidence, changes the le
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import takewhile
 from typing import NamedTuple
 
 from chaosctl.analysis.history.downtimes import own_exits
@@ -108,24 +107,13 @@ class Notes:
         row, scene = event.row, self._scene
         if row.id in scene.evidence.events:
             return Rank.ESSENTIAL
-        if self._event_kind(row) != "event":  # The leader changes.
-            return Rank.TURN if scene.spans(row.time) else None
         follows_itself = row.fields.get("leader") == row.node  # The note would say "n4 follows n4".
-        if follows_itself or not self._info.event_captions.get(row.event):
+        if event not in scene.actions or row.event not in scene.shown_events:
             return None
-
-        # An event that happens at most twice per node matters, whichever operation set it off.
-        # So if the scene does not follow that operation, we treat the event as background.
-        per_node = self._event_counts[row.event] / len(self._info.nodes)
-        is_rare = per_node <= 2 and not _is_of_transaction(row)
-        thread = None if is_rare and event.thread not in scene.threads else event.thread
-        if not scene.includes(row.event, row.time, thread):
-            return None
-        return Rank.CLUE if is_rare and per_node <= 1 else Rank.STEP
-
-
-def _is_of_transaction(row: EventRow) -> bool:
-    return "gid" in row.fields  # The global ID of a transaction, as in XA.
+        if self._event_kind(row) != "event":  # The leader changes.
+            return Rank.TURN
+        is_rare = self._event_counts[row.event] <= len(self._info.nodes)
+        return None if follows_itself else Rank.CLUE if is_rare else Rank.STEP
 
 
 def commits_at_once(row: EventRow, following: Sequence[Entry]) -> bool:
@@ -136,19 +124,3 @@ def commits_at_once(row: EventRow, following: Sequence[Entry]) -> bool:
         and commit.time - row.time < MAX_LOCAL_COMMIT_NS
         for commit in commits
     )
-
-
-def opening_note(recording: Recording, start_ns: int) -> Iterator[Note]:
-    """Yield what the nodes had settled before the diagram begins, such as a chosen value.
-
-    We take the last kind of event before `start_ns`. If a node had it twice, it is routine and settled nothing.
-    A system with a leader needs no such note: the headings of the lifelines say who leads.
-    """
-    captions = {} if recording.info.leader_event else recording.info.event_captions
-    earlier = takewhile(lambda row: row.time < start_ns, recording.events if captions else ())
-    rows = [row for row in earlier if captions.get(row.event) and not _is_of_transaction(row)]
-    alike = [row for row in rows if row.event == rows[-1].event]
-    if alike and len(alike) == len({row.node for row in alike}):
-        first = alike[0]
-        text = words_for(first.event, first.fields, captions[first.event])
-        yield Note(time_ns=first.time, lifelines=(first.node,), text=text, rank=Rank.TURN)

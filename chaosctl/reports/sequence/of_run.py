@@ -7,7 +7,7 @@ If a partition cuts the nodes in two, its second group is the *far side*. It sta
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from chaosctl.analysis.history.files.findings import CheckResult
@@ -19,11 +19,12 @@ from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
-from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once, opening_note
+from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
+from chaosctl.reports.sequence.plot import Plot
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.scene import Scene, choose_scene
 from chaosctl.reports.sequence.steps import Note, Rank, Step
-from chaosctl.reports.sequence.threads import Delivered, Emitted, Sent
+from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent
 from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
@@ -58,8 +59,9 @@ def _diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagr
     partition = next((fault for fault in scene.faults if len(fault.row.groups) == 2), None)
     far_side = partition.row.groups[1] if partition else ()
 
-    steps = list(_steps_of(recording, scene, far_side))
-    steps = [*opening_note(recording, min((step.time_ns for step in steps), default=0)), *steps]
+    drawn = sorted(_steps_of(recording, scene, far_side), key=lambda pair: (pair[1].time_ns, _was_triggered(pair[0])))
+    steps = [step for _, step in drawn]
+    plot = Plot(recording, scene, drawn)
     lifelines = _lifelines(recording, steps, far_side)
     names = [lifeline.name for lifeline in lifelines]
     near_count = next((position for position, name in enumerate(names) if name in far_side), 0)
@@ -67,34 +69,45 @@ def _diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagr
     return Diagram(
         lifelines=lifelines,
         steps=list(_on_lifelines(steps, names)),
-        caption=f"Heartbeats, polls{hidden_nodes} and other operations are left out.",
+        caption=f"Left out: other operations{hidden_nodes}, and most heartbeats, polls and all-to-all messages.",
+        causes=plot.causes,
+        parts=list(plot.parts()),
         faults=Phases.of(recording).faults,
         terms=terms_of(recording),
         wall=Wall(near_count, partition) if partition and near_count else None,
     )
 
 
-def _steps_of(recording: Recording, scene: Scene, far_side: Sequence[str]) -> Iterator[Step]:
-    """Yield the arrows and notes in order of time."""
+def _steps_of(recording: Recording, scene: Scene, far_side: Sequence[str]) -> Iterator[tuple[Entry, Step]]:
+    """Yield the arrows and notes in order of time, each with the entry that it shows."""
     arrows = Arrows(recording, scene, far_side)
     notes = Notes(recording, scene)
     undrawn = {row.index: (row, call) for call in scene.calls.values() for row in call.rows}
     for position, entry in enumerate(scene.entries):
+        steps: Iterable[Step] = ()
         match entry:
             case Operation() if entry.index in undrawn:
-                yield arrows.of_operation(*undrawn.pop(entry.index))
+                steps = [arrows.of_operation(*undrawn.pop(entry.index))]
+            case Sent() if (row := arrows.answer_before_crash(entry)) and row.index in undrawn:
+                # At its arrival, it would seem to come from a node that is down.
+                yield row, replace(arrows.of_operation(*undrawn.pop(row.index)), time_ns=entry.row.time)
             case Sent():
-                yield from arrows.of_departure(entry)
+                steps = arrows.of_departure(entry)
             case Delivered():
-                yield from arrows.of_arrival(entry)
+                steps = arrows.of_arrival(entry)
             case FaultRow():
-                yield from notes.of_fault(entry)
+                steps = notes.of_fault(entry)
             case Emitted():
                 following = scene.entries[position + 1 : position + 1 + MAX_LOCAL_COMMIT_ENTRIES]
-                if not commits_at_once(entry.row, following):
-                    yield from notes.of_event(entry)
-    for index in sorted(undrawn):  # The scene was too long to read whole.
-        yield arrows.of_operation(*undrawn[index])
+                steps = () if commits_at_once(entry.row, following) else notes.of_event(entry)
+        yield from ((entry, step) for step in steps)
+    for _, (row, call) in sorted(undrawn.items()):  # The scene was too long to read whole.
+        yield row, arrows.of_operation(row, call)
+
+
+def _was_triggered(entry: Entry) -> bool:
+    """Return whether an entry starts a fault that a row of the same instant has set off, and so comes after those."""
+    return isinstance(entry, FaultRow) and "fired_by" in entry.details
 
 
 # Lifelines.

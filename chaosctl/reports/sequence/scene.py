@@ -2,14 +2,16 @@
 
 1. The time span. For a failure, it reaches from the faults to blame to the evidence. Otherwise it covers the first
    fault and the recovery.
-2. The few operations to follow: those of the evidence, and the one that a fault aimed at. If the faults aimed at none,
-   the first that they left unserved and the first that was served again.
+2. The few operations to follow: those of the evidence, and the one in which a fault's trigger fired. Without such a
+   victim, one that was served despite the fault and one that was not. If these do not show how the system normally
+   serves an operation, an early one does.
+3. The messages and events: all that these operations caused, the background of the time span, and what led to them.
 
 A *thread* is an operation with all that it caused, and the *background* is what nodes did on their own (threads.py).
 """
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -18,7 +20,7 @@ from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.reports.sequence.threads import Emitted, Entry, Sent, Thread, entries_between
+from chaosctl.reports.sequence.threads import Action, Emitted, Entry, Sent, Thread, entries_between, with_causes
 from chaosctl.support.units import NS_PER_MS
 
 # A scene shows only this many of each.
@@ -26,7 +28,12 @@ MAX_FINDINGS = 4
 MAX_FAULTS = 5
 
 MAX_SCRIPTED_CALLS = 6
-"""A run with no more operations than this counts as *scripted*, and is shown from its start with all of them."""
+"""A run with no more operations than this counts as *scripted*, and is shown from its start."""
+
+MAX_RIVALS = 2
+
+MAX_CANDIDATES = 20
+"""An operation to follow is the most telling among so many."""
 
 MARGIN_NS = 500 * NS_PER_MS
 """How long before a scene the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
@@ -58,12 +65,16 @@ class Scene:
     """The background is shown between these times. Operations and evidence may lie outside."""
     faults: list[FaultPeriod]
     calls: dict[int, Call] = field(default_factory=dict)
-    """The operations to follow, by the index of their invocation."""
+    """The operations to follow, by the index of their invocation. The most important comes first."""
     evidence: Cited = Cited()
     entries: Sequence[Entry] = ()
     """All that the logs have in and around the scene."""
     threads: frozenset[int] = frozenset()
     """The threads whose messages and events are shown."""
+    shown_events: frozenset[str] = frozenset()
+    """The names of the events that are shown even if they are no evidence."""
+    leader_events: frozenset[str] = frozenset()
+    """Those of them that begin or end a term."""
 
     @cached_property
     def messages(self) -> list[Sent]:
@@ -76,17 +87,63 @@ class Scene:
     def spans(self, time_ns: int) -> bool:
         return self.start_ns <= time_ns <= self.end_ns
 
-    def includes(self, name: str, time_ns: int, thread: Thread) -> bool:
-        """Return whether a message or event of this name belongs to a followed thread, or to the background."""
-        if thread is not None:
-            return thread in self.threads
-        return self.spans(time_ns) and name not in self._names_per_operation
+    @cached_property
+    def actions(self) -> set[Action]:
+        """The messages and events to show.
+
+        Heartbeats, and what all nodes tell all others, would take most rows. They are shown only as causes or evidence.
+        """
+        wanted: list[Action] = [*self.cited, *self.aimed_at]
+        messages = [message for message in self.messages if not message.is_periodic and self._includes(message)]
+        wanted += [message for message in messages if not _is_all_to_all(message)]
+        events = [event for event in self.events if event.row.event in self.shown_events]
+        found = with_causes([*wanted, *filter(self._includes, events)], self.threads)
+        # News of a leader concerns every operation. So it is shown with its message, whichever operation sent that.
+        news = [event for event in events if self.spans(event.row.time) and self._tells_of_a_leader(event)]
+        bearers = {cause for event in news for cause in event.causes}
+        found.update(news, bearers, (event for event in events if not bearers.isdisjoint(event.causes)))
+        # An arrow to one node would suggest that the others got nothing.
+        arrived = [action for action in found if isinstance(action, Sent) and action.delivered_ns is not None]
+        alike = {each for message in arrived for each in message.round if each.thread == message.thread}
+        return found | with_causes(alike - found, self.threads)
+
+    @cached_property
+    def cited(self) -> list[Action]:
+        """The messages and events of the evidence."""
+        messages = [message for message in self.messages if message.row.id in self.evidence.messages]
+        return [*messages, *(event for event in self.events if event.row.id in self.evidence.events)]
+
+    @cached_property
+    def aimed_at(self) -> list[Action]:
+        """For each fault that has one: what fired its trigger, the first message that it picked, or who obeyed it."""
+        return [action for fault in self.faults if (action := next(self._aims_of(fault), None))]
+
+    def _includes(self, action: Action) -> bool:
+        """Return whether a message or an event belongs to a followed thread, or to the background of the time span."""
+        if action.thread is not None:
+            return action.thread in self.threads
+        return self.spans(action.row.time) and _name(action) not in self._names_per_operation
+
+    def _tells_of_a_leader(self, event: Emitted) -> bool:
+        return event.row.event in self.leader_events or "leader" in event.row.fields
+
+    def _aims_of(self, fault: FaultPeriod) -> Iterator[Action]:
+        row = fault.row
+        if "match" in row.details:
+            yield from (message for message in self.messages if row.occurrence in message.faults)
+        actions = [entry for entry in self.entries if isinstance(entry, Action)]
+        near = [action for action in actions if abs(action.row.time - fault.start_ns) <= MAX_TRIGGER_NS]
+        for action in sorted(near, key=lambda action: abs(action.row.time - fault.start_ns)):
+            node = action.row.process if isinstance(action, Sent) else action.row.node
+            is_trigger = _name(action) == "point_reached" or row.details.get("fired_by") == [node, _name(action)]
+            obeys = row.kind == "operator" and node in row.targets and action.row.time >= fault.start_ns
+            if is_trigger or (obeys and isinstance(action, Emitted) and "gid" in action.row.fields):
+                yield action
 
     @cached_property
     def _names_per_operation(self) -> set[str]:
         """The messages and events that many operations cause. In the background, one is late work for one of them."""
-        named_threads = {(message.row.type, message.thread) for message in self.messages}
-        named_threads |= {(event.row.event, event.thread) for event in self.events}
+        named_threads = {(_name(entry), entry.thread) for entry in self.entries if isinstance(entry, Action)}
         thread_counts = Counter(name for name, _ in named_threads)
         return {name for name, count in thread_counts.items() if count > 2 * MAX_SCRIPTED_CALLS}
 
@@ -94,34 +151,58 @@ class Scene:
 def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     """Return the scene of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
     scene = scene_of_failure(recording, failed) if failed else _scene_of_first_fault(recording)
-    scene = _with_logs(recording, scene)
-
     workload = workload_calls(recording)
-    victim = _thread_aimed_at(scene) if scene.faults else _thread_with_a_loss(scene, workload)
-    threads = {thread for thread in [*_evidence_threads(scene), victim] if thread is not None}
+    if is_scripted(recording):
+        scene = replace(scene, start_ns=0, calls=scene.calls | _by_index(_without_crowds(workload)))
+    early = [] if failed or is_scripted(recording) else _early_calls(recording, scene)
+    scene = _with_logs(recording, scene, early)
 
-    # So far, a long run that passed follows at most one ordinary operation. A victim shows more, and replaces it.
-    calls = dict(scene.calls) if failed or _is_scripted(recording) or victim is None else {}
-    calls |= _by_index(call for call in workload if call.invoked.index in threads)
-    if scene.faults and victim is None:
-        calls |= _by_index(_calls_of_outage(recording, scene))
+    victim = _first_thread(scene.aimed_at) if scene.faults else _thread_with_a_loss(scene, workload)
+    threads = [*_evidence_threads(scene), *([] if victim is None else [victim])]
+    chosen = [*scene.calls.values(), *(call for call in workload if call.invoked.index in threads)]
+    if not is_scripted(recording):
+        chosen += _telling_calls(recording, scene, early, victim)
+    calls = _by_index(chosen)
 
     # How a node answered a final read does not explain what it answered.
-    threads.update(index for index, call in calls.items() if not call.invoked.final)
-    return replace(scene, calls=calls, threads=frozenset(threads))
+    threads += [index for index, call in calls.items() if not call.invoked.final]
+    end_ns = scene.end_ns if failed or scene.faults else max((call.ended_ns for call in chosen), default=MARGIN_NS)
+    return replace(scene, end_ns=end_ns, calls=calls, threads=frozenset(threads))
 
 
-def _with_logs(recording: Recording, scene: Scene) -> Scene:
-    """Return the scene with the log entries around its time span, its operations and its evidence."""
-    if _is_scripted(recording):
-        scene = replace(scene, start_ns=0, calls=scene.calls | _by_index(workload_calls(recording)))
+def _with_logs(recording: Recording, scene: Scene, early: Sequence[Call]) -> Scene:
+    """Return the scene with the log entries around its time span, its operations, its evidence and the early calls."""
     calls = scene.calls.values()
-    first_ns = min([scene.start_ns, *(call.invoked.time for call in calls)])
+    first_ns = min([scene.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
     last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.evidence.last_ns, *(call.ended_ns for call in calls)])
-    return replace(scene, entries=entries_between(recording, first_ns - MARGIN_NS, last_ns))
+    entries: list[Entry] = []
+    if early:
+        early_first_ns, early_last_ns = min(call.invoked.time for call in early), early[-1].ended_ns + MARGIN_NS // 5
+        if early_last_ns < first_ns:
+            entries = entries_between(recording, early_first_ns, early_last_ns)
+        else:
+            first_ns, last_ns = min(first_ns, early_first_ns), max(last_ns, early_last_ns)
+    info = recording.info
+    leader_events = frozenset(filter(None, [info.leader_event, info.stepped_down_event]))
+    return replace(
+        scene,
+        entries=entries + entries_between(recording, first_ns, last_ns),
+        shown_events=leader_events.union(info.event_captions),
+        leader_events=leader_events,
+    )
 
 
-def _is_scripted(recording: Recording) -> bool:
+def _is_all_to_all(message: Sent) -> bool:
+    senders = {each.row.process for each in message.round}
+    return len(senders) > 1 and senders <= {each.row.dest for each in message.round}
+
+
+def _name(action: Action) -> str:
+    return action.row.type if isinstance(action, Sent) else action.row.event
+
+
+def is_scripted(recording: Recording) -> bool:
+    """Return whether a run has so few operations that its scene begins at time 0."""
     return len(workload_calls(recording)) <= MAX_SCRIPTED_CALLS
 
 
@@ -134,13 +215,11 @@ def _by_index(calls: Iterable[Call]) -> dict[int, Call]:
 
 def _scene_of_first_fault(recording: Recording) -> Scene:
     phases = Phases.of(recording)
-    calls = workload_calls(recording)
-    faults = list(phases.faults[: MAX_FAULTS if _is_scripted(recording) else 1])
+    # An instant command at time 0 only sets the stage.
+    faults = [fault for fault in phases.faults if fault.end_ns > 0] or list(phases.faults)
+    faults = faults[: MAX_FAULTS if is_scripted(recording) else 1]
     if not faults:
-        first_served = [call for call in calls if call.is_answered][:1]
-        followed = calls if _is_scripted(recording) else (first_served or calls[:1])
-        end_ns = max((call.ended_ns for call in followed), default=MARGIN_NS)
-        return Scene(0, end_ns, faults, _by_index(followed))
+        return Scene(0, MARGIN_NS, faults)
 
     end_ns = max(fault.end_ns for fault in faults)
     before_later_faults_ns = [fault.start_ns - 1 for fault in phases.faults if fault.start_ns > end_ns]
@@ -210,40 +289,77 @@ def _went_to_leader(recording: Recording, call: Call) -> bool:
 # 2. The operations to follow.
 
 
-def _calls_of_outage(recording: Recording, scene: Scene) -> list[Call]:
-    """Return the first operation that the faults left unserved, and the first that shows the recovery."""
+def _without_crowds(calls: Sequence[Call]) -> list[Call]:
+    """Return the calls, but of several that race only the first two to succeed: a winner, and one that it outran."""
+    kept: list[Call] = []
+    for call in sorted(calls, key=lambda call: (call.outcome != "ok", call.ended_ns)):
+        rivals = [other for other in kept if other.invoked.time <= call.invoked.time < other.ended_ns]
+        if len(rivals) < MAX_RIVALS:
+            kept.append(call)
+    return kept
+
+
+def _early_calls(recording: Recording, scene: Scene) -> list[Call]:
+    """Return the first operations that were served under the leader that the scene begins with, in order of answer."""
+    since_ns = max((term.start_ns for term in terms_of(recording) if term.start_ns < scene.start_ns), default=0)
+    served = [call for call in workload_calls(recording) if call.is_answered and call.invoked.time >= since_ns]
+    return sorted(served, key=lambda call: call.ended_ns)[:MAX_CANDIDATES]
+
+
+def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], victim: Thread) -> list[Call]:
+    """Return the operations to follow besides the evidence and the victim, the most important first."""
+    requests: defaultdict[Thread, set[str]] = defaultdict(set)  # The types that nodes sent each other for a thread.
+    hit: set[Thread] = set()
+    nodes = set(recording.info.nodes)
+    for message in scene.messages:
+        if not message.request and {message.row.process, message.row.dest} <= nodes:
+            requests[message.thread].add(message.row.type)
+            hit.update([message.thread] if message.faults or message.lost_because else [])
+
+    def most_telling(calls: Sequence[Call], hit: set[Thread]) -> list[Call]:
+        def worth(call: Call) -> tuple[bool, bool, int, bool]:
+            thread = call.invoked.index
+            # Among equals, one with an argument usually shows more than a read.
+            return (
+                _went_to_leader(recording, call),
+                thread in hit,
+                len(requests[thread]),
+                call.invoked.value is not None,
+            )
+
+        return [max(calls[:MAX_CANDIDATES], key=worth)] if calls else []
+
     during = [
         call for call in workload_calls(recording) if scene.start_ns <= call.ended_ns and call.due_ns <= scene.end_ns
     ]
-    unserved = [call for call in during if not call.is_in_time and call.due_ns > scene.start_ns - MAX_OVERDUE_NS][:1]
     takeover = next((term for term in terms_of(recording) if scene.start_ns < term.start_ns <= scene.end_ns), None)
-    if takeover is not None:
-        since_ns, node = takeover.start_ns, takeover.node
-    elif scene.evidence.calls or scene.evidence.events:
-        return []  # The evidence says enough.
-    else:
-        since_ns, node = (unserved[0].due_ns, unserved[0].invoked.node) if unserved else (scene.start_ns, "")
-    served = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
-    # Of the first few, prefer one at that node, and one with an argument: it usually shows more than a read.
-    served = sorted(served[:20], key=lambda call: (call.invoked.node != node, call.invoked.value is None))
-    return served[:1] if scene.evidence.last_ns else unserved + served[:1]
+    says_enough = victim is not None or scene.evidence.calls or scene.evidence.events
+    served, unserved = [], []
+    if scene.faults and (takeover or not says_enough):
+        since_ns = takeover.start_ns if takeover else scene.start_ns
+        served = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
+        at_new_leader = [call for call in served[:MAX_CANDIDATES] if takeover and call.invoked.node == takeover.node]
+        served = most_telling(at_new_leader or served, hit)
+        if victim is None and not scene.evidence.last_ns:
+            since_ns = scene.start_ns - MAX_OVERDUE_NS
+            unserved = [call for call in during if not call.is_in_time and call.due_ns > since_ns]
+
+    # An exchange that few operations cause is no routine. Its first run settles something, as a ballot of Paxos does.
+    counts = Counter(name for call in early for name in requests[call.invoked.index])
+    shown = {name for name, count in counts.items() if count > len(nodes)}
+    if victim is None:
+        shown &= set().union(*(requests[call.invoked.index] for call in served))
+    normal = most_telling(early, set())
+    is_needed = any(requests[call.invoked.index] - shown for call in normal) or (not scene.faults and victim is None)
+    if not is_needed:
+        return [*served, *unserved[:1]]
+    if takeover:  # Beside an election and two operations, only a short one has room.
+        unserved = sorted(unserved[:MAX_CANDIDATES], key=lambda call: len(requests[call.invoked.index]))[:1]
+    return [*normal, *served, *most_telling(unserved, hit)] or during[:1]
 
 
-def _thread_aimed_at(scene: Scene) -> Thread:
-    """Return the first thread that a fault aimed at, if any: by a point, a message, or an operator's command."""
-    at_points = [event.thread for event in scene.events if event.row.event == "point_reached"]
-    aimed = {fault.row.occurrence for fault in scene.faults if "match" in fault.row.details}
-    on_links = [message.thread for message in scene.messages if message.faults & aimed]
-    commands = [fault for fault in scene.faults if fault.row.kind == "operator"]
-    commanded = [event.thread for event in scene.events if any(_obeys(event, command) for command in commands)]
-    return next((thread for thread in at_points + on_links + commanded if thread is not None), None)
-
-
-def _obeys(event: Emitted, command: FaultPeriod) -> bool:
-    """Return whether an event is what a node did with a transaction (`gid`) at an operator's command."""
-    row = event.row
-    is_reaction = row.node in command.row.targets and 0 <= row.time - command.start_ns <= MAX_TRIGGER_NS
-    return is_reaction and "gid" in row.fields
+def _first_thread(actions: Iterable[Action]) -> Thread:
+    return next((action.thread for action in actions if action.thread is not None), None)
 
 
 def _thread_with_a_loss(scene: Scene, calls: Sequence[Call]) -> Thread:

@@ -10,12 +10,13 @@ Each row begins as a `_Line` with only the lifelines. Its arrow or note is drawn
 stands in its arrow if it fits there, and otherwise beside it. Columns count from the first lifeline.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise, zip_longest
 from textwrap import wrap
 
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.sequence.diagram import ROWS, Diagram, Row
+from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline, Row
 from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.support.text import printable
@@ -72,14 +73,39 @@ class _Layout:
         self._columns = {lifeline.name: self._spacing * number for number, lifeline in enumerate(diagram.lifelines)}
 
     def headings(self) -> Iterator[str]:
-        """Yield a line with the names of the lifelines, and lines with their roles."""
-        room = self._spacing - 1
-        headings = []
-        for name, roles in self._diagram.lifelines:
-            role_lines = wrap(printable(", ".join(roles)), room, max_lines=MAX_ROLE_LINES, placeholder="")
-            headings.append([printable(name, room), *role_lines])
-        for words in zip_longest(*headings, fillvalue=""):
-            yield "".join(word.ljust(self._spacing) for word in words)
+        """Yield lines with the names and roles of the lifelines."""
+        lifelines = self._diagram.lifelines
+        nodes = [lifeline for lifeline in lifelines if lifeline.roles]
+        if len(nodes) > 1 and len(nodes[0].roles) > 1 and all(node.roles == nodes[0].roles for node in nodes):
+            yield from self._headings([Lifeline(name) for name, _ in lifelines])
+            common = " " * self._columns[nodes[0].name] + f"each is {', '.join(nodes[0].roles)}"
+            yield printable(common, self._width)
+        else:
+            yield from self._headings(lifelines)
+
+    def _headings(self, lifelines: Sequence[Lifeline]) -> Iterator[str]:
+        """Headings that are too wide to stand side by side take turns on several levels."""
+        widest = max(
+            len(word)
+            for name, roles in lifelines
+            for word in [name.strip(), *re.split("[ -]", _role_words(name, roles))]
+        )
+        levels = min(widest // self._spacing + 1, len(lifelines))
+        for level in range(levels):
+            headings = {}
+            for number, (name, roles) in enumerate(lifelines):
+                column = self._columns[name]
+                room = min(levels * self._spacing - 1, self._width - column)
+                if number % levels == level:
+                    role_lines = wrap(_role_words(name, roles), room, max_lines=MAX_ROLE_LINES, placeholder="")
+                    headings[column] = [_shortened(printable(name.strip()), room), *role_lines]
+            for words in zip_longest(*headings.values(), fillvalue=""):
+                line = _Line(self._width)
+                for number, column in enumerate(self._columns.values()):
+                    line.write(column, "│" if number % levels < level else "")
+                for column, word in zip(headings, words, strict=True):
+                    line.write(column, word)
+                yield str(line)
 
     def draw(self, row: Row) -> list[str]:
         """Return the lines of a row."""
@@ -153,6 +179,16 @@ class _Line:
 
     def is_blank(self, column: int) -> bool:
         return self._characters[column] == " "
+
+
+def _role_words(name: str, roles: Sequence[str]) -> str:
+    """Return the roles to write below a name. "acceptor-1" needs none."""
+    return printable(", ".join(role for role in roles if role not in name))
+
+
+def _shortened(name: str, room: int) -> str:
+    """Leave out the middle of a name that is too long. Names often differ only in their ends."""
+    return name if len(name) <= room else f"{name[: (room - 1) // 2]}~{name[-(room // 2) :]}"
 
 
 def _label_column(label: str, columns: Sequence[int]) -> int | None:

@@ -1,25 +1,30 @@
-"""Tells which client operation caused each message and event, so that a diagram can follow a few operations.
+"""Tells what caused each message and event, so that a diagram can go back from a row to what led to it.
 
-A *thread* is an operation with all that it caused. The logs do not record causes, so they are inferred, in this order:
+The logs do not record causes, so they are inferred:
 
-1. A reply belongs to the thread of its request.
-2. A row with the ID of a transaction or a task belongs to the thread in which that ID first appeared.
-3. Any other row belongs to the thread of the message that its node has just received, or has waited for the disk with.
+1. A reply follows from its request.
+2. A row follows from the message that its node has just received, or has waited for the disk with. Of several, that is
+   the one with which it shares most values. If that message is one of a *round*, such as the votes of an election, the
+   row follows from all that have arrived.
+3. A row with the ID of a transaction, a task or a client's request follows only from rows of that work.
+4. A retry follows from the equal message that got no answer, or from the answers that left an operation open.
+5. A row follows from the one that its node has just written.
 
-What remains is *background*: a node did it because a timer fired. So is every message of an election.
+A *thread* is an operation with all that it caused. What remains is *background*: a node did it because a timer fired.
+So are all heartbeats, and all messages of an election.
 
     c1 ─ write ─► n1         begins the thread of this write
-    n1 ─ append ─► n2        the same thread, by rule 3
+    n1 ─ append ─► n2        the same thread, by rule 2
     n2 ─ ok ─► n1            the same thread, by rule 1
     n1 ─ heartbeat ─► n2     background, because nothing has just arrived
 
-A wrong guess only puts a row into the wrong thread. Each row that a diagram shows is in the logs.
+A wrong guess only chooses the wrong rows. Each row that a diagram shows is in the logs.
 """
 
 from collections import defaultdict, deque
-from collections.abc import Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 from chaosctl.analysis.history.recording import Recording
@@ -37,6 +42,15 @@ REACTION_NS = 3 * NS_PER_MS
 MAX_REMEMBERED = 32
 """Deliveries per node."""
 
+MAX_PER_SYNC = 8
+"""Messages that count as waiting for one sync."""
+
+MAX_COMPARED_VALUES = 64
+"""Per message or event."""
+
+ADDRESS_FIELDS = ("type", "src", "msg_id", "in_reply_to")
+"""Equal values in these fields say nothing about causes."""
+
 WORK_ID_FIELDS = ("gid", "message", "task")
 """The fields in which patterns name a transaction, a queued message or a task."""
 
@@ -47,7 +61,7 @@ Thread = int | None
 """The index of an operation's invocation, or a negative number if we missed that. None stands for the background."""
 
 
-@dataclass
+@dataclass(eq=False)
 class Sent:
     """A message, and what became of it."""
 
@@ -57,10 +71,20 @@ class Sent:
     is_periodic: bool
     request: "Sent | None"
     """The message that it answers."""
+    causes: "list[Action]" = field(repr=False)
+    round: "list[Sent]" = field(repr=False)
+    """It and its like: the copies of a message to several nodes, or what these nodes sent in return."""
     lost_because: str = ""
     delivered_ns: int | None = None
+    answer: "Sent | None" = field(default=None, repr=False)
+    """The answer that has arrived."""
     faults: set[int] = field(default_factory=set)
     """The fault occurrences that affected it."""
+
+    @cached_property
+    def values(self) -> set[tuple[str, object]]:
+        """What it is about. An answer is also about all that its request is."""
+        return {("", self.row.process)} | _values(self.fields) | _values(self.request.fields if self.request else {})
 
 
 @dataclass
@@ -71,16 +95,16 @@ class Delivered:
     message: Sent
 
 
-@dataclass
+@dataclass(eq=False)
 class Emitted:
     """An event of a node or of the runner."""
 
     row: EventRow
     thread: Thread
-    received: list[Sent]
-    """The messages that the node had just received, in order."""
+    causes: "list[Action]" = field(repr=False)
 
 
+Action = Sent | Emitted
 Entry = Sent | Delivered | Emitted | FaultRow | Operation
 
 
@@ -97,16 +121,35 @@ def entries_between(recording: Recording, start_ns: int, end_ns: int) -> list[En
     return entries
 
 
+def with_causes(actions: Iterable[Action], threads: frozenset[int]) -> set[Action]:
+    """Return the actions with all that led to them, as far as that is in the background or in one of `threads`."""
+    found: set[Action] = set()
+    pending = list(actions)
+    while pending:
+        action = pending.pop()
+        if action not in found:
+            found.add(action)
+            pending += [cause for cause in action.causes if cause.thread is None or cause.thread in threads]
+    return found
+
+
 class _Tracker:
     """Follows the rows of a run in order, and remembers what the next ones may refer to."""
 
     def __init__(self, recording: Recording) -> None:
         self._info = recording.info
-        self._causes = _Causes(0 if recording.info.is_simulated else REACTION_NS)
+        self._reaction_ns = 0 if recording.info.is_simulated else REACTION_NS
+        self._wakes = _Wakes(self._reaction_ns)
         self._messages: dict[int, Sent] = {}  # By the ID of their row.
         self._requests: dict[tuple[str, int | None], Sent] = {}  # By sender and msg_id.
+        self._by_content: dict[tuple[str, str], Sent] = {}  # The latest by sender and body.
+        self._rounds: defaultdict[tuple[object, str], list[Sent]] = defaultdict(list)  # By origin and type.
         self._operations: dict[str, Thread] = {}  # The latest of each client.
-        self._deliveries: defaultdict[str, deque[Delivered]] = defaultdict(partial(deque, maxlen=MAX_REMEMBERED))
+        self._waiting: defaultdict[str, deque[Sent]] = defaultdict(partial(deque, maxlen=MAX_REMEMBERED))
+        """By node, the requests of clients that it has not answered."""
+        self._by_work_id: dict[str, Thread] = {}
+        self._threads_with_work: set[Thread] = set()
+        self._latest: dict[tuple[str, Thread], Action] = {}  # What a node last did or received for a thread.
         self._event_ids: set[str] = set()
 
     def entry(self, row: Row) -> Entry | None:
@@ -120,19 +163,34 @@ class _Tracker:
         return row
 
     def _sent(self, row: MessageRow) -> Sent:
-        fields = body_of(row)
+        node, fields = row.process, body_of(row)
         request = self._requests.get((row.dest, row.in_reply_to)) if row.in_reply_to is not None else None
-        if row.process in self._operations:
-            thread = self._operations[row.process]
-        elif row.type in self._info.election_messages:
-            thread = None
-        elif request is not None:
-            thread = request.thread
-        else:
-            thread = self._causes.thread_of(row.process, row.time, fields)
         is_periodic = row.type in self._info.periodic_messages
-        message = self._messages[row.id] = Sent(row, fields, None if is_periodic else thread, is_periodic, request)
-        self._requests[row.src or row.process, row.msg_id] = message
+        content = node, repr([item for item in fields.items() if item[0] != "msg_id"])
+        equal = None if request else self._by_content.get(content)
+
+        if node in self._operations:
+            message = Sent(row, fields, self._operations[node], is_periodic, request, causes=[], round=[])
+            if work_id := _work_id(fields):
+                self._by_work_id.setdefault(work_id, message.thread)
+        elif equal and row.time - equal.row.time <= self._reaction_ns and equal.row.dest != row.dest:  # A copy.
+            message = Sent(row, fields, equal.thread, is_periodic, request, equal.causes, equal.round)
+        else:
+            thread, causes = self._origin(node, row.time, fields, request)
+            woken_by = next((cause for cause in causes if isinstance(cause, Sent) and cause.row.dest == node), None)
+            if not causes and not is_periodic and (causes := self._retried(row, equal)):
+                thread = causes[0].thread
+            if is_periodic or row.type in self._info.election_messages:
+                thread = None
+            origin = id(woken_by.round) if woken_by else (node, row.time, thread)
+            message = Sent(row, fields, thread, is_periodic, request, causes, self._rounds[origin, row.type])
+
+        message.round.append(message)
+        if request and request in self._waiting[node]:
+            self._waiting[node].remove(request)
+        self._messages[row.id] = self._requests[row.src or node, row.msg_id] = self._by_content[content] = message
+        if not is_periodic:
+            self._latest[node, message.thread] = message
         return message
 
     def _arrived(self, row: MessageRow) -> Delivered | None:
@@ -146,56 +204,150 @@ class _Tracker:
         message.lost_because = ""
         if message.delivered_ns is None:
             message.delivered_ns = row.time
-        delivery = Delivered(row.time, message)
-        self._deliveries[message.row.dest].append(delivery)
-        if not message.is_periodic:
-            self._causes.wake(message.row.dest, row.time, message.thread)
-        return delivery
+        if message.request:
+            message.request.answer = message
+        if message.row.process in self._operations:
+            self._waiting[message.row.dest].append(message)
+        if message.thread is not None:
+            self._latest[message.row.dest, message.thread] = message
+        self._wakes.wake(message.row.dest, row.time, message)
+        return Delivered(row.time, message)
 
     def _emitted(self, row: EventRow) -> Emitted | None:
         if row.role == RUNNER and row.event == "synced":
-            # The handler that waited for the disk goes on now.
             duration_ns = row.fields.get("duration_ns")
-            began_ns = row.time - duration_ns if isinstance(duration_ns, int) else row.time
-            self._causes.wake(row.node, row.time, self._causes.thread_of(row.node, began_ns, {}))
+            self._wakes.synced(row.node, row.time - (duration_ns if isinstance(duration_ns, int) else 0), row.time)
             return None
         if row.id in self._event_ids:  # A node sends its durable events again after a restart.
             return None
         if row.id:
             self._event_ids.add(row.id)
-        received = [last.message for last in self._deliveries[row.node] if row.time - last.time_ns <= REACTION_NS]
-        return Emitted(row, self._causes.thread_of(row.node, row.time, row.fields), received)
+        event = Emitted(row, *self._origin(row.node, row.time, row.fields, None))
+        if row.role != RUNNER:
+            self._latest[row.node, event.thread] = event
+        return event
+
+    def _retried(self, row: MessageRow, equal: Sent | None) -> list[Action]:
+        """Return what made a node try again when its timer fired, as a proposer does after a refusal and a pause."""
+        if equal and (unanswered := _unanswered(equal)):
+            return unanswered
+        if row.type in self._info.election_messages:
+            return []
+        node = row.process
+        latest = (self._latest.get((node, request.thread)) for request in self._waiting[node])
+        requests = [
+            each.request for each in latest if isinstance(each, Sent) and each.request and each.row.dest == node
+        ]
+        return [copy.answer for copy in requests[0].round if copy.answer] if len(requests) == 1 else []
+
+    def _origin(
+        self, node: str, time_ns: int, fields: dict[str, Any], request: Sent | None
+    ) -> tuple[Thread, list[Action]]:
+        """Return the thread and the causes of a node's message or event, by all rules but that for retries."""
+        work_id = _work_id(fields)
+        thread = request.thread if request else self._named_thread(work_id, fields)
+        recent = self._wakes.recent(node, time_ns)
+        if request:  # An answer that had to wait follows also from what ended the wait.
+            recent = [request] if request in recent else [each for each in recent if each.thread in (thread, None)]
+        elif thread is not None:
+            recent = [each for each in recent if each.thread == thread]
+        elif work_id:  # An operation seldom begins two transactions.
+            recent = [each for each in recent if each.thread not in self._threads_with_work] or recent
+        wake = _likeliest(recent, fields)
+        if thread is None and wake and not request:
+            thread = wake.thread
+        if work_id and not request and work_id not in self._by_work_id:
+            # If we missed its start, it gets a negative number, which no operation has.
+            thread = self._by_work_id[work_id] = -1 - len(self._by_work_id) if thread is None else thread
+            self._threads_with_work.add(thread)
+
+        causes: list[Action] = [request] if request else []
+        if wake and wake is not request:
+            arrived = (each for each in wake.round if each.row.dest == node and each.delivered_ns is not None)
+            causes += [wake, *(each for each in arrived if each is not wake)]
+        latest = self._latest.get((node, thread))
+        if latest and (time_ns - latest.row.time <= self._reaction_ns or (thread is not None and not wake)):
+            causes.append(latest)
+        if isinstance(handled := wake or latest, Sent):
+            self._wakes.handling[node] = handled
+        return thread, causes
+
+    def _named_thread(self, work_id: str, fields: dict[str, Any]) -> Thread:
+        """Return the thread of a known transaction or task, or that of the client for which a node sends a request."""
+        client, msg_id = fields.get("client"), fields.get("client_msg_id")
+        original = self._requests.get((client, msg_id)) if isinstance(client, str) and isinstance(msg_id, int) else None
+        return self._by_work_id.get(work_id, original.thread if original else None)
 
 
-class _Causes:
-    """Applies rules 2 and 3: knows the thread of each transaction or task, and what last woke each node."""
+class _Wakes:
+    """Knows the messages that each node is handling, because they have just arrived or their sync has just ended."""
 
     def __init__(self, reaction_ns: int) -> None:
         self._reaction_ns = reaction_ns
-        self._by_work_id: dict[str, Thread] = {}
-        self._wakes: defaultdict[str, deque[tuple[int, Thread]]] = defaultdict(partial(deque, maxlen=MAX_REMEMBERED))
+        self._wakes: defaultdict[str, deque[tuple[int, Sent]]] = defaultdict(partial(deque, maxlen=MAX_REMEMBERED))
+        self.handling: dict[str, Sent] = {}
+        """By node, the message that its last row followed from."""
+        self._last_syncs: dict[str, tuple[int, int]] = {}
 
-    def wake(self, node: str, time_ns: int, thread: Thread) -> None:
-        """Note that a node goes on with a thread, because a message arrived or a sync ended."""
-        self._wakes[node].append((time_ns, thread))
+    def wake(self, node: str, time_ns: int, message: Sent) -> None:
+        self._wakes[node].append((time_ns, message))
 
-    def thread_of(self, node: str, time_ns: int, fields: dict[str, Any]) -> Thread:
-        """Return the thread of a message or event with these fields."""
-        recent = (thread for at_ns, thread in reversed(self._wakes[node]) if 0 <= time_ns - at_ns <= self._reaction_ns)
-        cause = next(recent, None)
-        work_id = next(_work_ids(fields), None)
-        if work_id is None:
-            return cause
-        if cause is None:
-            cause = -1 - len(self._by_work_id)  # We missed its start. No operation has a negative index.
-        return self._by_work_id.setdefault(work_id.partition("/")[0], cause)  # "g/back" is the compensation of "g".
+    def synced(self, node: str, began_ns: int, ended_ns: int) -> None:
+        """Wake the handlers that waited for a sync. If it had to queue, they came while the one before it ran."""
+        last_began_ns, last_ended_ns = self._last_syncs.get(node, (began_ns, began_ns))
+        since_ns = (last_began_ns if began_ns - last_ended_ns <= self._reaction_ns else began_ns) - self._reaction_ns
+        waiting = {message for at_ns, message in self._wakes[node] if since_ns <= at_ns <= began_ns}
+        for message in sorted(waiting, key=lambda each: (-(each.delivered_ns or 0), each.row.id))[:MAX_PER_SYNC]:
+            self.wake(node, ended_ns, message)
+        self._last_syncs[node] = began_ns, ended_ns
+
+    def recent(self, node: str, time_ns: int) -> list[Sent]:
+        """Return the messages that a row at this time may react to, the likeliest first.
+
+        Within an instant, a handler goes on until it waits, and the next ones start in order of arrival.
+        """
+        wakes = [wake for wake in self._wakes[node] if time_ns - wake[0] <= self._reaction_ns]
+        wakes.sort(key=lambda wake: (-wake[0], wake[1] is not self.handling.get(node)))
+        return list(dict.fromkeys(message for _, message in wakes))
 
 
-def _work_ids(fields: dict[str, Any]) -> Iterator[str]:
-    """Yield the IDs of transactions and tasks in a message or an event, and in the objects directly inside it."""
-    for table in (fields, *fields.values()):
-        if isinstance(table, dict):
-            yield from (str(table[key]) for key in WORK_ID_FIELDS if isinstance(table.get(key), str | int))
+def _likeliest(messages: list[Sent], fields: dict[str, Any]) -> Sent | None:
+    """Return the first message that has most in common with a row. A heartbeat comes last: it seldom causes any."""
+    if len(messages) <= 1:
+        return next(iter(messages), None)
+    values = _values(fields)
+    return max(messages, key=lambda message: (not message.is_periodic, len(values & message.values)))
+
+
+def _unanswered(earlier: Sent) -> list[Action]:
+    """Return the copies of a message that a retry repeats. Without a loss, equal background rows are only periodic."""
+    copies = [each for each in earlier.round if each.row.process == earlier.row.process and not each.answer]
+    return [each for each in copies if each.lost_because or each.thread is not None]
+
+
+def _values(fields: dict[str, Any]) -> set[tuple[str, object]]:
+    """Return the numbers and texts at any depth. Each comes with its field, and without, as another may rename it."""
+    values: set[tuple[str, object]] = set()
+    items = [item for item in fields.items() if item[0] not in ADDRESS_FIELDS]
+    for position, (key, value) in enumerate(items):  # The list grows.
+        if position == MAX_COMPARED_VALUES:
+            break
+        if isinstance(value, dict):
+            items += value.items()
+            values |= {("", name) for name in value}
+        elif isinstance(value, list):
+            items += [(key, item) for item in value[:MAX_COMPARED_VALUES]]
+        elif not isinstance(value, bool | None):
+            values |= {(key, value), ("", value)}
+    return values
+
+
+def _work_id(fields: dict[str, Any]) -> str:
+    """Return the ID of the transaction or task in a message or an event, or in its first objects, or else ""."""
+    inner = (value[0] if isinstance(value, list) and value else value for value in fields.values())
+    tables = [table for table in (fields, *inner) if isinstance(table, dict)]
+    ids = (str(table[key]) for table in tables for key in WORK_ID_FIELDS if isinstance(table.get(key), str | int))
+    return next(ids, "").partition("/")[0]  # "g/back" is the compensation of "g".
 
 
 def _mark_periodic(messages: list[Sent], election_types: tuple[str, ...]) -> None:

@@ -9,7 +9,7 @@ from chaosctl.node.messages import Message
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.reports.sequence.diagram import ROWS
 from chaosctl.reports.sequence.of_run import diagram_of
-from chaosctl.reports.sequence.steps import Arrow
+from chaosctl.reports.sequence.steps import Arrow, Rank
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.sequence.words import words_for
 from chaosctl.reports.symbols import ASCII, UNICODE
@@ -75,6 +75,50 @@ FIGURES = {
     "raft-election/rejoin-plain": ["The partition heals", "n1>n2 .*term 4", "n2 steps down"],
     "outbox/lossy": [r"n.>!n. (\w+)"],
     "tcc/manager-crash": ["n1>n. try", "n1 decides to commit", "n1 crash", "n1 restart", "n1>n. confirm", "n. commits"],
+    "transactions/tcc": ["n1>n. try", "n1 decides to commit", "n1 crash", "n1 restart", "n1>n. confirm"],
+    "paxos/roles-apart": [
+        "proposer-1>acceptor-1,acceptor-2,acceptor-3 prepare",
+        "acceptor-1,acceptor-2,acceptor-3>proposer-1 promise",
+        "acceptor-2 crash",
+        "proposer-1>acceptor-1,!acceptor-2,acceptor-3 accept ",
+        "acceptor-1,acceptor-3>proposer-1 accepted",
+        "proposer-1 sees value 1 chosen",
+        "acceptor-2 restart",
+    ],
+    "paxos/duel": [
+        r"n5>\S+ prepare 1.n5",
+        r"\S+>n5 promise 1.n5",
+        r"\S+>n4 refused 1.n4",
+        r"n5>\S+ accept 1.n5, value 5",
+        r"\S+>n5 accepted 1.n5",
+        r"\S+>n4 promise 2.n4, has accepted 5 in 1.n5",
+        "n5 sees value 5 chosen",
+        r"n4>\S+ accept 2.n4, value 5",
+    ],
+    "paxos/minority-partition": [".* prepare", ".* accept ", ".* chosen", "A partition", r"n.>\S*!n3,!n4,!n5 prepare"],
+    "orders/partition": [
+        "A partition",
+        r"client>n. order number",
+        r"n.>!n. reserve",
+        "n.>client ok: status pending",
+        "The partition heals",
+        "n.>n. reserve,",
+        "n.>n5 charge",
+        r"n. order \d+ is filled",
+    ],
+    "ring/leader-crash": [
+        "n5 crash",
+        "n4>!n5 token",
+        "n4>n1 token",
+        "n3>n4 token, highest so far n4",
+        "n4>n1 elected",
+        "n1 follows n4",
+        "n3>n4 elected",
+        "n4 leads",
+    ],
+    "bully/leader-crash": ["n5 crash", "n4>!n5 election", "n4>n3 answer", "n4>n1,n2,n3 coordinator", "n4 leads"],
+    "leader-workers/hot-automatic": ["n1>n2 append to", "n2>n1 append ok", "n1 crash", "n2>.* claim", "n2 leads"],
+    "raft/crash": ["n2 crash", ".* request vote", ".* vote yes", "n5 leads", "client>n5", "n5>.* append", "n5>client"],
 }
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 
@@ -85,8 +129,6 @@ def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
     remaining = iter(lines)
     for expected in FIGURES[name]:
         assert any(re.match(expected, line) for line in remaining), (expected, lines)
-    heartbeats = [line for line in lines if re.search("heartbeat|alive", line)]
-    assert len(heartbeats) <= sum("steps down" in line for line in lines), "only one that deposes a leader"
 
 
 def test_diagram_follows_one_of_many_transactions(simulated):
@@ -145,6 +187,70 @@ def test_captions_name_fields_as_the_logs_do():
     assert not unknown_fields
 
 
-def test_a_value_that_was_chosen_earlier_opens_the_diagram(simulated):
-    first, second, *_ = diagram_of(simulated("paxos/minority-partition")).rows()
-    assert (first.step.text, second.step.kind) == ("sees value 1 chosen", "fault")
+def test_no_row_belongs_to_another_operation(simulated):
+    """Another transfer is parked just after the restart."""
+    assert rows_as_text(simulated("outbox/sender-crash"))[-2:] == ["n3 commits", "n3>n1 delivered"]
+
+
+CRASH = """
+name = "crash"
+duration = "2s"
+system = {{ pattern = "{pattern}", nodes = 3 }}
+workload = {{ rate = 50 }}
+faults = [{{ kind = "crash", target = "n1", restart_after = "500ms", {when} }}]
+"""
+
+
+@pytest.mark.parametrize("nth", [1, 40])
+def test_diagram_shows_the_exchange_in_which_a_trigger_fired(simulated, nth):
+    when = f'when = {{ message = "commit", nth = {nth} }}'
+    lines = rows_as_text(simulated(CRASH.format(pattern="two-phase-commit", when=when)))
+    before = " ".join(lines[: lines.index("n1 crash")])
+    assert re.fullmatch(r"client>n1 transfer.* prepare .* vote yes .*decides to commit .*n1>\S+ commit", before)
+    assert sum(line.startswith("client>") for line in lines) == 1
+
+
+@pytest.mark.parametrize("when", ['at = "1s"', 'when = { message = "promise" }'])
+def test_paxos_with_a_crash_shows_the_ballot_that_chose_the_value(simulated, when):
+    run = simulated(CRASH.format(pattern="paxos", when=when))
+    number, node = next(row.fields["ballot"] for row in run.recording.events if row.event == "chosen_seen")
+    phases = re.findall(rf"(prepare|promise|accept|accepted) {number}\.{node}", " ".join(rows_as_text(run)))
+    assert list(dict.fromkeys(phases)) == ["prepare", "promise", "accept", "accepted"]
+
+
+NEEDS = {
+    "promise": "prepare",
+    "accepted": "accept|accept_slot",
+    "vote": "request_vote|prepare",
+    "appended": "append|append_entries",
+    "answer": "election",
+    "reserve_ok": "reserve",
+    "append_ok": "append",
+    "leader_seen": "elected|heartbeat|alive|coordinator|append|append_entries",
+}
+"""By the protocols: a row on the left is an effect of one on the right, which its node must have received."""
+
+CAUSAL_SAMPLE = ("paxos/duel", "ring/leader-crash", "bully/slow-leader", "raft-election/leader-in-minority")
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[] if name in CAUSAL_SAMPLE else pytest.mark.conformance) for name in BUILT_IN]
+)
+def test_no_cause_is_folded_while_its_effect_is_drawn(simulated, name):
+    diagram = diagram_of(simulated(name))
+    for limit in (12, 20, ROWS):
+        received = set()
+        for step, *_ in diagram.rows(limit):
+            actors = step.senders if isinstance(step, Arrow) else step.lifelines
+            if step.topic in NEEDS and step.rank != Rank.ESSENTIAL:
+                wanted = {(node, topic) for node in actors for topic in NEEDS[step.topic].split("|")}
+                assert wanted & received, (limit, step)
+            if isinstance(step, Arrow):  # A node also gets its own broadcast, and that has no arrow.
+                received |= {(node, step.topic) for node in step.lifelines if node not in step.lost}
+
+
+@pytest.mark.parametrize("width", [60, 78, 98])
+def test_names_of_lifelines_stay_whole(simulated, width):
+    run = simulated("paxos/roles-apart")
+    headings = " ".join(diagram_lines(diagram_of(run), UNICODE, width)[:3]).split()
+    assert set(run.recording.info.nodes) <= set(headings)
