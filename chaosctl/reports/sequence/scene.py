@@ -308,13 +308,12 @@ def _early_calls(recording: Recording, scene: Scene) -> list[Call]:
 
 def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], victim: Thread) -> list[Call]:
     """Return the operations to follow besides the evidence and the victim, the most important first."""
+    nodes = set(recording.info.nodes)
     requests: defaultdict[Thread, set[str]] = defaultdict(set)  # The types that nodes sent each other for a thread.
     hit: set[Thread] = set()
-    nodes = set(recording.info.nodes)
-    for message in scene.messages:
-        if not message.request and {message.row.process, message.row.dest} <= nodes:
-            requests[message.thread].add(message.row.type)
-            hit.update([message.thread] if message.faults or message.lost_because else [])
+    for message in _requests_between_nodes(recording, scene):
+        requests[message.thread].add(message.row.type)
+        hit.update([message.thread] if message.faults or message.lost_because else [])
 
     def most_telling(calls: Sequence[Call], hit: set[Thread]) -> list[Call]:
         def worth(call: Call) -> tuple[bool, bool, int, bool]:
@@ -356,6 +355,17 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     if takeover:  # Beside an election and two operations, only a short one has room.
         unserved = sorted(unserved[:MAX_CANDIDATES], key=lambda call: len(requests[call.invoked.index]))[:1]
     return [*normal, *served, *most_telling(unserved, hit)] or during[:1]
+
+
+def _requests_between_nodes(recording: Recording, scene: Scene) -> list[Sent]:
+    """Return the messages that are no answers, and that make their operation worth following."""
+    nodes = set(recording.info.nodes)
+    messages = [each for each in scene.messages if not each.request and {each.row.process, each.row.dest} <= nodes]
+    if recording.info.is_simulated:
+        return messages
+    # A real timer may fire just after a request arrives. We must not pick an operation for that coincidence.
+    counts = Counter((each.row.type, each.thread is None) for each in messages)
+    return [each for each in messages if counts[each.row.type, False] > counts[each.row.type, True]]
 
 
 def _first_thread(actions: Iterable[Action]) -> Thread:
