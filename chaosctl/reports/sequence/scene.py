@@ -334,7 +334,8 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     takeover = next((term for term in terms_of(recording) if scene.start_ns < term.start_ns <= scene.end_ns), None)
     says_enough = victim is not None or scene.evidence.calls or scene.evidence.events
     served, unserved = [], []
-    if scene.faults and (takeover or not says_enough):
+    is_explained = victim is not None and scene.evidence.last_ns
+    if scene.faults and not is_explained and (takeover or not says_enough):
         since_ns = takeover.start_ns if takeover else scene.start_ns
         served = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
         at_new_leader = [call for call in served[:MAX_CANDIDATES] if takeover and call.invoked.node == takeover.node]
@@ -349,7 +350,7 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     if victim is None:
         shown &= set().union(*(requests[call.invoked.index] for call in served))
     normal = most_telling(early, set())
-    is_needed = any(requests[call.invoked.index] - shown for call in normal) or (not scene.faults and victim is None)
+    is_needed = any(requests[call.invoked.index] - shown for call in normal) or not (scene.faults or says_enough)
     if not is_needed:
         return [*served, *unserved[:1]]
     if takeover:  # Beside an election and two operations, only a short one has room.
