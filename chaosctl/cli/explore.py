@@ -11,11 +11,11 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, safe_join
+from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
-from chaosctl.cli.output import print_document, write_page
+from chaosctl.cli.output import print_document, save_search, write_page
 from chaosctl.cli.progress import searching
 from chaosctl.cli.report import print_run
 from chaosctl.experiment.library import find_experiment
@@ -31,7 +31,6 @@ from chaosctl.search.explore import explore as explore_schedules
 from chaosctl.search.explore.schedule_job import try_schedule
 from chaosctl.search.pool import simulation_pool
 from chaosctl.support.errors import BadInput
-from chaosctl.support.text import safe_name
 
 
 def explore(
@@ -122,8 +121,8 @@ def _show_findings(folder: Path, *, as_json: bool, as_html: bool) -> None:
 def _show_schedules(document: ExploreDocument, results: Path, *, as_json: bool, as_html: bool) -> None:
     """Show the exploration of a pattern."""
     print_document(document, explore_text.render, as_json=as_json)
+    folder = save_search(results, document["experiment"], "explore", document)
     if as_html:
         from chaosctl.reports.html.explore_page import explore_page  # noqa: PLC0415 - slow to import.
 
-        folder = safe_join(results, safe_name(document["experiment"]), "explore")
         write_page(folder / "explore.html", explore_page(document))

@@ -11,6 +11,7 @@ import os
 import shutil
 import sys
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -19,6 +20,7 @@ import typer
 
 from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
 from chaosctl.reports.symbols import Symbols, symbols_for
+from chaosctl.support.text import safe_name
 
 Document = TypeVar("Document", bound=Mapping[str, object])
 
@@ -48,11 +50,21 @@ def terminal_width() -> int:
     return max(MIN_COLUMNS, shutil.get_terminal_size().columns)
 
 
+def save_search(results: Path, experiment: str, command: str, document: object) -> Path:
+    """Keep the document of a search for the index of `report --html`. Return its folder. Raises RunError."""
+    from chaosctl.analysis.history.files import folder  # noqa: PLC0415 - slow to import.
+
+    path = folder.safe_join(results, safe_name(experiment), command)
+    with suppress(OSError):  # `write_json` reports it.
+        path.mkdir(parents=True, exist_ok=True)
+    folder.write_json(path / f"{command}.json", document)
+    return path
+
+
 def write_page(path: Path, text: str) -> None:
     """Write an HTML page and print its path on stderr. Raises RunError if it cannot be written."""
     from chaosctl.analysis.history.files.folder import write_text  # noqa: PLC0415 - slow to import.
 
-    path.parent.mkdir(parents=True, exist_ok=True)
     write_text(path, text)
     sys.stderr.write(f"{path}\n")
 

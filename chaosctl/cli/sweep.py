@@ -10,11 +10,10 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.folder import safe_join
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
-from chaosctl.cli.output import file_for_github, in_github, print_document, report_to_github, write_page
+from chaosctl.cli.output import file_for_github, in_github, print_document, report_to_github, save_search, write_page
 from chaosctl.cli.progress import searching
 from chaosctl.cli.report import print_comparison
 from chaosctl.experiment.library import find_experiment
@@ -29,7 +28,6 @@ from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_see
 from chaosctl.search.sweep import SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import safe_name
 
 DEFAULT_SIMULATED_SEEDS = 100
 DEFAULT_REAL_SEEDS = 10
@@ -128,11 +126,11 @@ def _sweep_experiment(
     folders = keep_failures(result, results)
     document = as_document(result, folders)
     print_document(document, sweep_text.render, as_json=as_json)
+    folder = save_search(results, experiment.name, "sweep", document)
     if as_html:
         from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
         from chaosctl.reports.html.sweep_page import sweep_page  # noqa: PLC0415 - slow to import.
 
-        folder = safe_join(results, safe_name(experiment.name), "sweep")
         # The page links to the failed runs. If none has failed, it links to the worst one.
         if not folders and (worst := keep_worst(result, results)):
             folders = {"worst run": worst}

@@ -80,6 +80,8 @@ class SweepDocument(TypedDict):
     """By name, the rare events that should happen in some seeds. If one never does, the sweep has not tested it."""
     metrics: dict[str, dict[str, Any]]
     """For each metric, its `unit`, the number of `seeds`, and the quantiles. `at_least` names lower bounds."""
+    highlight: list[str]
+    """The metrics that the experiment names in its thresholds and in `highlight`."""
     wall_s: float
     seeds_per_s: float | None
     simulated_s_per_s: float | None
