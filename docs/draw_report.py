@@ -20,7 +20,7 @@ from chaosctl.runner.run import run_in_simulation
 ROOT = Path(__file__).resolve().parents[1]
 SAMPLE = ROOT / "results" / "sample.html"
 PICTURE = ROOT / "docs" / "report.png"
-WIDTH_PX, HEIGHT_PX = 1100, 1120
+WIDTH_PX, HEIGHT_PX = 1280, 1020
 
 
 def sample() -> str:

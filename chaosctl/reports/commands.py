@@ -11,6 +11,7 @@ from pathlib import Path
 from chaosctl.analysis.history.files.folder import LATEST_LINK
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.support.text import shell_argument
+from chaosctl.support.units import NS_PER_MS
 
 DEFAULT_RESULTS = Path("results")
 
@@ -30,6 +31,15 @@ def rerun_command(file: str | Path, *options: str) -> str:
     Such a file is always at RESULTS/EXPERIMENT/FOLDER/FILE, so its path tells which results folder the user chose.
     """
     return run_command(file, *options, results=Path(file).parent.parent.parent)
+
+
+def transcript_command(run: StoredRun, span_ns: tuple[int, int] | None = None) -> str:
+    """Return the command that prints a run step by step: all of it, or a span of time with both its ends."""
+    command = f"chaosctl report {shell_argument(run.folder)} --transcript"  # The folder: a page outlives `latest`.
+    if span_ns is None:
+        return command
+    start_ms, end_ms = (time_ns // NS_PER_MS for time_ns in span_ns)
+    return command + (f" --from {start_ms}ms" if start_ms > 0 else "") + f" --to {max(0, end_ms) + 1}ms"
 
 
 def run_argument(run: StoredRun) -> str:

@@ -56,23 +56,23 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     for_whole_run = {threshold.metric: threshold for threshold in thresholds if not _has_scope(threshold)}
 
     candidates = [
-        _metric_highlight(run, "availability", for_whole_run.get("availability")),
+        metric_highlight(run, "availability", for_whole_run.get("availability")),
         _unsent_operations(run),
         _stable_latency(run),
     ]
 
     scoped = [threshold for threshold in filter(_has_scope, thresholds) if not _is_in_availability_note(threshold)]
-    candidates += [_metric_highlight(run, threshold.metric, threshold) for threshold in scoped]
+    candidates += [metric_highlight(run, threshold.metric, threshold) for threshold in scoped]
 
     # Metrics of the whole run follow, each once. Availability already has its line.
     names = dict.fromkeys([*for_whole_run, *run.experiment.highlight])
-    candidates += [_metric_highlight(run, name, for_whole_run.get(name)) for name in names if name != "availability"]
+    candidates += [metric_highlight(run, name, for_whole_run.get(name)) for name in names if name != "availability"]
 
     measured = [highlight for highlight in candidates if highlight is not None]
     return [*measured[:MAX_METRICS], *_waiting_operations(run), *_risen_latency(run)]
 
 
-def _metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
+def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
     """Format a metric with its threshold, if it has one. Return None if it has no value."""
     measured = threshold or overall_value(run, name)
     if measured is None or measured.value is None:

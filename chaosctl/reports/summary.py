@@ -141,6 +141,12 @@ def metrics_title(run: StoredRun) -> str:
     return "metrics (disturbed)" if run.verdict is not None and run.verdict.disturbance else "metrics"
 
 
+def main_metric(run: StoredRun) -> str:
+    """Return the most important metric besides availability that has a value for the whole run, or ""."""
+    names = (name for name in _main_metrics(run) if name not in ("availability", "operations"))  # That has no total.
+    return next((name for name in names if overall_value(run, name)), "")
+
+
 def _main_metrics(run: StoredRun) -> list[str]:
     """Return the metrics that a report shows by default: availability, those that the experiment names, then others."""
     metrics = run.metrics or RunMetrics()

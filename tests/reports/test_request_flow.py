@@ -7,6 +7,8 @@ Times are in milliseconds.
 """
 
 import io
+import json
+import re
 
 import pytest
 from rich.console import Console
@@ -140,7 +142,7 @@ def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
     assert len(lines) <= 2 * ROWS
     assert all(len(line) <= 80 and line.isprintable() and line.isascii() for line in lines)
     assert any("reset)" in line for line in lines)
-    assert ROWS - 1 <= html.count('class="step ') <= ROWS  # A step that opens a gap takes two rows.
+    assert 0 < len(json.loads(re.search("data-diagram='(.*?)'", html)[1])["rows"]) <= ROWS
     assert html.count("<script>") == 1  # The page's own.
 
 
@@ -176,6 +178,6 @@ def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(st
 
     html = page.render(run)
 
-    assert html.count('class="picture sequence"') == 2
+    assert html.count('class="stepper"') == 2
     assert not any(text in html for text in ("PASS", "\x1b"))
     assert html.count("<script>") == 1  # The page's own.

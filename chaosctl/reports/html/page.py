@@ -1,7 +1,8 @@
 """The HTML page of a run folder.
 
-For an ordinary run, templates/run.html.j2 shows the verdict, a sequence diagram, charts over time, the evidence, and
-the metrics. If `chaosctl explore` made the run, templates/findings.html.j2 shows a diagram for each bug that it found.
+For an ordinary run, templates/run.html.j2 shows the verdict, key metrics, a sequence diagram beside the timeline,
+charts over time, the evidence, and all metrics. If `chaosctl explore` made the run, templates/findings.html.j2
+shows a diagram for each bug that it found.
 
 This module collects their values. `render_template` copies the CSS and JavaScript into a page, so that it is one file.
 """
@@ -22,19 +23,20 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import explain_checks
-from chaosctl.reports.facts import fact_rows, facts_of
+from chaosctl.reports.facts import LEFT_OUT, fact_rows, facts_of
+from chaosctl.reports.highlights import Highlight, metric_highlight
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
-from chaosctl.reports.html.sequence import draw
+from chaosctl.reports.html.sequence import figure_of_request, figure_of_run
 from chaosctl.reports.searches import baseline_text, findings_text
-from chaosctl.reports.sequence.of_run import diagram_of
-from chaosctl.reports.sequence.request import diagram_of_request
-from chaosctl.reports.story import story_of
+from chaosctl.reports.story import Story, story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 
 TEMPLATES = Path(__file__).parent / "templates"
+
+MAX_TIMELINE_LINES = 100
 
 
 def render(run: StoredRun) -> str:
@@ -78,6 +80,8 @@ def _run_page(run: StoredRun) -> str:
     title = f"{story.verdict}: {story.name}"
     if run.baseline is not None and run.is_worse:
         title = f"fail: {baseline_text.title(run.baseline)}"
+    facts = facts_of(run)
+    rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
     explanations = explain_checks(run)
     drawings = [Markup(drawing_of(run.recording, one.check) or "") for one in explanations]  # noqa: S704 - escaped.
     return render_template(
@@ -86,8 +90,9 @@ def _run_page(run: StoredRun) -> str:
         baseline_text=baseline_text,
         run=run,
         story=story,
-        facts=fact_rows(run, facts_of(run)),
-        diagram=draw(diagram_of(run)),
+        highlights=_highlights(run, story),
+        timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
+        diagram=figure_of_run(run, [fact.time_ns for fact in facts[:MAX_TIMELINE_LINES]]),
         summary=summary,
         symbols=UNICODE,
         scale=scale,
@@ -101,6 +106,17 @@ def _run_page(run: StoredRun) -> str:
     )
 
 
+def _highlights(run: StoredRun, story: Story) -> list[Highlight]:
+    """Return the key metrics of the first screen. Availability and the main metric are always among them."""
+    shown = list(story.metrics)
+    names = {metric.name for metric in shown}
+    if "availability" not in names:
+        shown.insert(0, Highlight("availability", "not measured"))
+    if (name := summary.main_metric(run)) not in names and (main := metric_highlight(run, name, None)):
+        shown.append(main)
+    return shown
+
+
 def _findings_page(exploration: ApplicationExploration, folder: Path) -> str:
     headline = findings_text.headline(exploration, UNICODE)
     return render_template(
@@ -109,7 +125,7 @@ def _findings_page(exploration: ApplicationExploration, folder: Path) -> str:
         headline=headline,
         tone=tone_of(exploration.verdict, exploration.exit_code),
         exploration=exploration,
-        diagrams=[draw(diagram_of_request(finding.flow_in(folder))) for finding in exploration.findings],
+        diagrams=[figure_of_request(finding.flow_in(folder)) for finding in exploration.findings],
         text=findings_text,
         symbols=UNICODE,
         folder=str(folder),

@@ -118,12 +118,12 @@ CELL_GROWTH = 1.4
 
 @dataclass(frozen=True)
 class PointGroup:
-    """The operations with one result: how many there are, and (x, y, tooltip) of those that are drawn."""
+    """The operations with one result: how many there are, and those that are drawn."""
 
     result: str
     label: str
     count: int
-    drawn: list[tuple[float, float, str]]
+    drawn: list["Point"]
 
 
 @dataclass(frozen=True)
@@ -146,18 +146,18 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
     calls = workload_calls(recording)
     axis = _LatencyAxis.around(calls)
 
-    by_result: defaultdict[str, list[_Point]] = defaultdict(list)
+    by_result: defaultdict[str, list[Point]] = defaultdict(list)
     for call in calls:
         result = _result_of(call, demand_of(recording))
         y = NOT_SENT_Y if result == "not-sent" else axis.y(call.latency_ns)
-        by_result[result].append(_Point(scale.x(call.due_ns), y, call))
+        by_result[result].append(Point(scale.x(call.due_ns), y, call))
     by_result["lost"] = list(_lost_points(run, scale, axis))
 
-    groups = []
-    for result in RESULTS:
-        if points := by_result[result]:
-            drawn = [(point.x, point.y, point.text) for point in _thin_out(points)]
-            groups.append(PointGroup(result, RESULT_LABELS.get(result, result), len(points), drawn))
+    groups = [
+        PointGroup(result, RESULT_LABELS.get(result, result), len(points), _thin_out(points))
+        for result in RESULTS
+        if (points := by_result[result])
+    ]
 
     ticks = list(axis.ticks())
     if by_result["not-sent"]:
@@ -167,7 +167,9 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
     return LatencyPlot(groups, ticks, timeout_y)
 
 
-class _Point(NamedTuple):
+class Point(NamedTuple):
+    """An operation in the plot. `text` is its tooltip."""
+
     x: float
     y: float
     call: Call | None
@@ -228,7 +230,7 @@ def _result_of(call: Call, demand: Demand) -> str:
     return "starting" if call.due_ns < demand.startup_end_ns and not call.is_in_time else demand.result_of(call)
 
 
-def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[_Point]:
+def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[Point]:
     """Yield a point for each write that `lost-writes` counts. A broker's message has no latency, and lies on top."""
     measured = overall_value(run, "lost-writes")
     if measured is None or not measured.value:
@@ -236,13 +238,13 @@ def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[_
     calls_by_row = {row.index: call for call in calls_of(run.recording) for row in call.rows}
     for write in sorted(lost_writes(run.recording).writes, key=lambda write: (write.time_ns, write.row_index or 0)):
         if write.row_index is None:
-            yield _Point(scale.x(write.time_ns), TOP_Y, None)
+            yield Point(scale.x(write.time_ns), TOP_Y, None)
         else:
             call = calls_by_row[write.row_index]
-            yield _Point(scale.x(call.due_ns), max(TOP_Y, axis.y(call.latency_ns)), call)
+            yield Point(scale.x(call.due_ns), max(TOP_Y, axis.y(call.latency_ns)), call)
 
 
-def _thin_out(points: list[_Point]) -> list[_Point]:
+def _thin_out(points: list[Point]) -> list[Point]:
     """Return one point per cell of a grid just coarse enough. Unlike a random sample, this keeps every outlier."""
     remaining = points
     cell_size = FIRST_CELL_SIZE

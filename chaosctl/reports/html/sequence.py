@@ -1,146 +1,148 @@
-"""The layout of a sequence diagram in SVG units. templates/sequence.html.j2 draws it, and page.js steps through it.
+"""The data from which templates/page.js draws a sequence diagram. The browser lays it out, to fit any screen.
 
-Each lifeline runs down the middle of a column, and all columns are equally wide. Rows have a fixed height, so this
-module computes only x coordinates.
+A page has up to two diagrams in one form: the first one, which a terminal shows too, and the log (log.py), from which
+the reader picks parts.
+
+    lifelines   name, roles, is_client
+    rows        kind, time, text, the lifelines that it is `on`, and `senders` if it is an arrow. All by position.
+                `statuses` has a letter per lifeline: running, leader, paused or down.
+                A gap has the rows that are `folded` into it, or else the `command` that shows them.
+    states      the table beside the diagram (states.py)
+
+Times that end in `_ns` are nanoseconds. A key without a value is left out.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Literal, NamedTuple
+import base64
+import gzip
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
 
+import msgspec
+
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.request_flow import CLIENT, RequestFlow
+from chaosctl.reports.commands import transcript_command
 from chaosctl.reports.formatting import time_text
+from chaosctl.reports.html.log import Log, log_of
+from chaosctl.reports.html.states import NO_STATES, states_at, transaction_of
 from chaosctl.reports.sequence.diagram import Diagram, Row
-from chaosctl.reports.sequence.steps import Note
-from chaosctl.support.text import printable, shorten
+from chaosctl.reports.sequence.of_run import diagram_of
+from chaosctl.reports.sequence.request import diagram_of_request
+from chaosctl.reports.sequence.steps import Arrow, Note
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import printable
 
-WIDTH = 1000
-LEFT = 64
-"""Times are to the left of this."""
+MAX_FOLDED_ROWS = 500
+"""Per gap of the first diagram."""
 
-MAX_SPACING = 260
-MAX_HEADING_WIDTH = 190
-CHAR_WIDTH = 8
-HEADING_CHAR_WIDTH = 6
-
-# From a lifeline to the words of an arrow, and to those of a note.
-ARROW_GAP = 10
-NOTE_GAP = 14
+Json = dict[str, Any]
 
 
-class Heading(NamedTuple):
-    """The box above a lifeline."""
+class Figure(NamedTuple):
+    """What a page embeds. Its texts are printable, but not escaped."""
 
-    x: int
-    name: str
-    roles: str
-
-
-class Words(NamedTuple):
-    """Text that starts or ends at `x`, as `anchor` says."""
-
-    text: str
-    x: int
-    anchor: Literal["start", "end"]
+    diagram: Json
+    log: str = ""
+    """JSON, compressed with gzip and encoded as Base64. It is empty if there is no log."""
 
 
-class Head(NamedTuple):
-    """Where an arrow reaches the lifeline at `x`. `direction` is 1 if it points right, and -1 if left."""
-
-    x: int
-    direction: int
-    is_lost: bool
-
-
-@dataclass(frozen=True)
-class DrawnRow:
-    """A row. An arrow has `senders` and `heads`, and a note has `marks`."""
-
-    row: Row
-    classes: str
-    time: str
-    words: Words
-    senders: Sequence[int] = ()
-    heads: Sequence[Head] = ()
-    marks: Sequence[int] = ()
-
-
-@dataclass(frozen=True)
-class Drawing:
-    """A diagram with coordinates. Its texts are printable, but not escaped."""
-
-    headings: list[Heading]
-    heading_width: int
-    rows: list[DrawnRow]
-    wall_x: int
-    caption: str
-
-
-def draw(diagram: Diagram | None) -> Drawing | None:
-    """Lay out a diagram. Return None if there is nothing to draw."""
-    if diagram is None or not diagram.lifelines:
+def figure_of_run(run: StoredRun, times_ns: Sequence[int]) -> Figure | None:
+    """Return a run's first diagram and its log, which has at least these times. None if there is nothing to draw."""
+    diagram = diagram_of(run)
+    if diagram is None:
         return None
-    spacing = min(MAX_SPACING, (WIDTH - LEFT) // len(diagram.lifelines))
-    x_by_name = {name: LEFT + spacing * number + spacing // 2 for number, (name, _) in enumerate(diagram.lifelines)}
-    room = max(4, spacing // HEADING_CHAR_WIDTH - 2)
-    headings = [
-        Heading(x_by_name[name], printable(name.strip(), room), printable(", ".join(roles), room))
-        for name, roles in diagram.lifelines
-    ]
-    return Drawing(
-        headings=headings,
-        heading_width=min(spacing - CHAR_WIDTH, MAX_HEADING_WIDTH),
-        rows=[_draw_row(row, x_by_name) for row in diagram.rows()],
-        wall_x=LEFT + spacing * diagram.wall.position if diagram.wall else 0,
-        caption=diagram.caption,
-    )
+    rows = list(_rows_with_folds(diagram, run))
+    try:
+        log = log_of(run.recording, times_ns)
+        first = _as_json(diagram, rows, run.recording)
+        whole = _as_json(log.diagram, list(_rows_of_log(log, run)), run.recording)
+    except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
+        run.recording.notes.append(str(error.diagnostics[0].what))
+        return Figure(_as_json(diagram, rows, None))
+    packed = gzip.compress(msgspec.json.encode(whole | {"command": transcript_command(run)}), mtime=0)
+    return Figure(first, base64.b64encode(packed).decode())
 
 
-def _draw_row(row: Row, x_by_name: dict[str, int]) -> DrawnRow:
+def figure_of_request(flow: RequestFlow) -> Figure | None:
+    """Return the diagram of one request to an application, or None if it has no messages."""
+    diagram = diagram_of_request(flow)
+    return Figure(_as_json(diagram, list(_rows_with_folds(diagram, None)), None)) if diagram.lifelines else None
+
+
+def _as_json(diagram: Diagram, rows: list[Json], recording: Recording | None) -> Json:
+    steps = [step for row in rows for step in row.get("folded", [row]) if step["kind"] != "gap"]
+    times_ns = {time_ns for step in steps for time_ns in (step["time_ns"], *step.get("acted_ns", {}).values())}
+    transactions = {step["transaction"] for step in steps if "transaction" in step}
+    nodes = {name for name, _ in diagram.lifelines}
+    return {
+        "lifelines": [
+            {"name": printable(name.strip()), "roles": printable(", ".join(roles)), "is_client": name.strip() == CLIENT}
+            for name, roles in diagram.lifelines
+        ],
+        "wall": diagram.wall.position if diagram.wall else 0,
+        "caption": diagram.caption,
+        "rows": rows,
+        "states": msgspec.to_builtins(states_at(recording, times_ns, nodes, transactions) if recording else NO_STATES),
+    }
+
+
+def _rows_with_folds(diagram: Diagram, run: StoredRun | None) -> Iterator[Json]:
+    for row in diagram.rows():
+        drawn = _row(row, diagram)
+        if isinstance(row.step, Note) and (folded := row.step.folded):
+            drawn["folded"] = [_row(each, diagram) for each in diagram.rows_of(folded[:MAX_FOLDED_ROWS])]
+            if rest := folded[MAX_FOLDED_ROWS:]:
+                drawn["folded"].append(_beyond_the_page(run, rest[0].time_ns, rest[-1].time_ns))
+        yield drawn
+
+
+def _rows_of_log(log: Log, run: StoredRun) -> Iterator[Json]:
+    for part in log.parts:
+        if part.gap_before_ns:
+            yield _beyond_the_page(run, *part.gap_before_ns)
+        if not part.steps:
+            continue
+        # A row asks every fault and term for the statuses, and a long run has thousands.
+        start_ns, end_ns = part.steps[0].time_ns, part.steps[-1].time_ns
+        faults = [one for one in log.diagram.faults if one.start_ns <= end_ns and one.end_ns >= start_ns]
+        terms = [one for one in log.diagram.terms if one.start_ns <= end_ns and one.end_ns >= start_ns]
+        diagram = replace(log.diagram, faults=faults, terms=terms)
+        yield from (_row(row, diagram) for row in diagram.rows_of(part.steps))
+
+
+def _beyond_the_page(run: StoredRun | None, start_ns: int, end_ns: int) -> Json:
+    text = f"The rows from {time_text(start_ns)} to {time_text(end_ns)} do not fit this page"
+    command = transcript_command(run, (start_ns, end_ns)) if run else "chaosctl report --transcript"
+    return {"kind": "gap", "time_ns": start_ns, "until_ns": end_ns, "text": text, "command": command}
+
+
+def _row(row: Row, diagram: Diagram) -> Json:
     step = row.step
-    time = "" if row.is_gap else time_text(step.time_ns)
-    if isinstance(step, Note):
-        marks = sorted(x_by_name[name] for name in step.lifelines)
-        classes = _classes(f"note is-{step.kind}", across=not marks, evidence=step.is_evidence)
-        return DrawnRow(row, classes, time, _note_words(step.text, marks), marks=marks)
-
-    senders = [x_by_name[name] for name in step.senders]
-    heads = []
-    for name in step.receivers:
-        x = x_by_name[name]
-        if min(senders) < x:
-            heads.append(Head(x, 1, name in step.lost))
-        if max(senders) > x:
-            heads.append(Head(x, -1, name in step.lost))
-    classes = _classes("arrow", answer=step.is_answer, marked=step.is_marked, lost=step.is_lost_to_all)
-    return DrawnRow(row, classes, time, _arrow_words(step.text, senders, heads), senders, heads)
-
-
-def _classes(always: str, **optional: bool) -> str:
-    """Return CSS classes: those of `always`, and the name of each argument that is true."""
-    return " ".join([always, *(name for name, applies in optional.items() if applies)])
-
-
-def _arrow_words(text: str, senders: Sequence[int], heads: Sequence[Head]) -> Words:
-    """Place a label where the reader's eye starts: at the sender, on the side to which the arrow goes."""
-    if any(head.direction > 0 for head in heads):
-        return _words(text, min(senders) + ARROW_GAP, "start")
-    return _words(text, max(senders) - ARROW_GAP, "end")
-
-
-def _note_words(text: str, marks: Sequence[int]) -> Words:
-    """Place words to the right of all marks, unless they do not fit there and the left has more room."""
-    if not marks:
-        return _words(text, LEFT + ARROW_GAP, "start")
-    first, last = marks[0], marks[-1]
-    width = CHAR_WIDTH * len(text)
-    if width < WIDTH - last or last < WIDTH - last:
-        return _words(text, last + NOTE_GAP, "start")
-    fits_before_all = width < first - LEFT
-    return _words(text, (first if fits_before_all else last) - NOTE_GAP, "end")
-
-
-def _words(text: str, x: int, anchor: Literal["start", "end"]) -> Words:
-    """Place words at `x`, or as close to it as the edges of the picture allow."""
-    text = shorten(text, (WIDTH - LEFT) // CHAR_WIDTH)
-    width = CHAR_WIDTH * len(text)
-    return Words(text, min(x, WIDTH - width) if anchor == "start" else max(x, LEFT + width), anchor)
+    position = {name: number for number, (name, _) in enumerate(diagram.lifelines)}
+    optional: Json = {
+        "is_split": row.is_split,
+        "acted_ns": {printable(name): time_ns for name, time_ns in step.joined_ns if time_ns > step.time_ns},
+        "transaction": transaction_of(step.transaction),
+    }
+    if isinstance(step, Arrow):
+        kind, on = "arrow", step.receivers
+        classes = {"answer": step.is_answer, "marked": step.is_marked, "lost": step.is_lost_to_all}
+        optional["senders"] = [position[name] for name in step.senders]
+        optional["lost"] = sorted(position[name] for name in step.lost)
+        optional["is_periodic"] = step.is_periodic
+    else:
+        kind, on = step.kind, step.lifelines
+        classes = {"across": not on and not row.is_gap, "evidence": step.is_evidence}
+    optional["classes"] = " ".join(name for name, applies in classes.items() if applies)
+    return {
+        "kind": kind,
+        "time_ns": step.time_ns,
+        "time": time_text(step.time_ns),
+        "text": step.text,
+        "on": [position[name] for name in on],
+        "statuses": "".join(state[0] for state in row.states),
+        **({} if step.operation is None else {"operation": step.operation}),
+        **{key: value for key, value in optional.items() if value},
+    }

@@ -122,6 +122,7 @@ class Arrows:
             is_of_request=_is_new_broadcast(message),
             rank=self._rank(message),
             topic=row.type,
+            transaction=str(message.fields.get("gid", "")),
         )
 
     def _rank(self, message: Sent) -> Rank:

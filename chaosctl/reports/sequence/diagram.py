@@ -33,12 +33,8 @@ class Lifeline(NamedTuple):
     roles: tuple[str, ...] = ()
 
 
-class State(NamedTuple):
-    """A lifeline just after a row."""
-
-    status: Literal["running", "leader", "paused", "down"]
-    text: str
-    """For the reader: its status, and the last thing that it did."""
+State = Literal["running", "leader", "paused", "down"]
+"""Of a lifeline, just after a row."""
 
 
 class Row(NamedTuple):
@@ -85,21 +81,26 @@ class Diagram:
         steps = self._joined_steps
         kept = self._most_important(limit)
         last_notes: dict[str, Note] = {}  # By lifeline. A note that is left out still changes the state.
-        hidden_arrows = 0
+        hidden_arrows = last_kept = 0
         rows: list[Row] = []
         for position, step in enumerate(steps):
             if isinstance(step, Note):
                 last_notes |= dict.fromkeys(step.lifelines, step)
             if position in kept:
                 rows.append(self._row(step, _moment_ns(steps, position), last_notes))
-                hidden_arrows = 0
+                hidden_arrows, last_kept = 0, position
                 continue
             hidden_arrows += isinstance(step, Arrow)
             if hidden_arrows and rows and (position + 1 in kept or position + 1 == len(steps)):
                 text = f"{hidden_arrows} more {plural(hidden_arrows, 'arrow')}"
-                gap = Note(time_ns=step.time_ns, text=text, kind="gap")
+                folded = tuple(steps[last_kept + 1 : position + 1])
+                gap = Note(time_ns=step.time_ns, text=text, kind="gap", folded=folded)
                 rows.append(self._row(gap, _moment_ns(steps, position), last_notes))
         return rows
+
+    def rows_of(self, steps: Sequence[Step]) -> list[Row]:
+        """Return a row for each of these steps, such as those that a gap stands for."""
+        return [self._row(step, _moment_ns(steps, position), {}) for position, step in enumerate(steps)]
 
     @property
     def min_rows(self) -> int:
@@ -195,16 +196,13 @@ class Diagram:
     def _state(self, node: str, time_ns: int, last: Note | None) -> State:
         kinds = self._faults_at(node, time_ns)
         if "crash" in kinds:
-            return State("down", "down")
+            return "down"
         if "pause" in kinds:
-            return State("paused", "paused")
-        last_note = last.text if last and last.kind != "fault" else ""
+            return "paused"
         # A node may step down and win again within one instant.
         has_just_stepped_down = last is not None and last.kind == "steps-down" and last.time_ns >= time_ns
         leads = any(term.node == node and term.start_ns <= time_ns < term.end_ns for term in self.terms)
-        if leads and not has_just_stepped_down:
-            return State("leader", f"leader: {last_note}" if last_note else "leader")
-        return State("running", last_note)
+        return "leader" if leads and not has_just_stepped_down else "running"
 
 
 def _is_active(fault: FaultPeriod, time_ns: int) -> bool:

@@ -95,6 +95,7 @@ class Notes:
                 is_evidence=row.id in self._scene.evidence.events,
                 rank=rank,
                 topic=row.event,
+                transaction=str(row.fields.get("gid", "")),
             )
 
     def _event_kind(self, row: EventRow) -> NoteKind:

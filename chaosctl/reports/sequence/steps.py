@@ -43,10 +43,22 @@ MAX_ALIKE = {Rank.TURN: 4, Rank.CLUE: 6, Rank.STEP: 2}
 
 
 @dataclass(frozen=True, kw_only=True)
-class Arrow:
-    """Messages with the same label: from one lifeline to several, or from several to one."""
+class _Step:
+    """What arrows and notes share."""
 
     time_ns: int
+    joined_ns: tuple[tuple[str, int], ...] = ()
+    """The other lifelines that took this step, each with its own time."""
+    operation: int | None = None
+    """The operation that caused it, as the index of its invocation, if that is known."""
+    transaction: str = ""
+    """The global ID of the transaction that it names."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Arrow(_Step):
+    """Messages with the same label: from one lifeline to several, or from several to one."""
+
     senders: tuple[str, ...]
     receivers: tuple[str, ...]
     label: str
@@ -58,6 +70,8 @@ class Arrow:
     is_marked: bool = False
     """Whether a fault hit it, or it is the evidence of a failure."""
     is_answer: bool = False
+    is_periodic: bool = False
+    """Whether it is a heartbeat or a poll."""
     is_of_request: bool = False
     """Whether it shows a client's request on its way. Requests may race, so their arrows keep their order."""
     times: int = 1
@@ -82,16 +96,17 @@ class Arrow:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Note:
+class Note(_Step):
     """Something that happened on these lifelines. Without any, it concerns the whole system."""
 
-    time_ns: int
     lifelines: tuple[str, ...] = ()
     text: str
     kind: NoteKind = "event"
     is_evidence: bool = False
     rank: Rank = Rank.STEP
     topic: str = ""
+    folded: tuple["Step", ...] = ()
+    """The steps that a gap stands for."""
 
 
 Step = Arrow | Note
@@ -99,10 +114,15 @@ Step = Arrow | Note
 
 def condense(steps: Iterable[Step]) -> list[Step]:
     """Put the steps in order, join equal ones, and lower the rank of those that tell nothing new."""
+    return _rank_repeats(_count_retries(join(steps)))
+
+
+def join(steps: Iterable[Step]) -> list[Step]:
+    """Put the steps in order, and join equal ones of several nodes."""
     rows: list[Step] = []
     for step in sorted(steps, key=_causal_order):
         _add_step(rows, step)
-    return _rank_repeats(_count_retries(rows))
+    return rows
 
 
 def changes_situation(step: Step) -> bool:
@@ -123,7 +143,8 @@ def _add_step(rows: list[Step], step: Step) -> None:
         if step.time_ns - row.time_ns > MAX_JOINED_NS:
             break
         if joined := _joined(row, step):
-            rows[position] = joined
+            actors = step.senders if isinstance(step, Arrow) else step.lifelines
+            rows[position] = replace(joined, joined_ns=(*row.joined_ns, *((name, step.time_ns) for name in actors)))
             return
         if _may_have_caused(row, step):
             break
@@ -140,6 +161,8 @@ def _may_have_caused(row: Step, step: Step) -> bool:
 
 def _joined(row: Step, step: Step) -> Step | None:
     """Return one step that stands for both, or None if they need two rows."""
+    if row.operation != step.operation:
+        return None
     if isinstance(row, Note) and isinstance(step, Note):
         return _joined_notes(row, step)
     if isinstance(row, Arrow) and isinstance(step, Arrow):
@@ -161,7 +184,7 @@ def _joined_notes(row: Note, step: Note) -> Note | None:
 
 
 def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
-    if (row.label, row.remark) != (step.label, step.remark):
+    if (row.label, row.remark, row.is_periodic) != (step.label, step.remark, step.is_periodic):
         return None
     if row.is_of_request and row.senders != step.senders:
         return None

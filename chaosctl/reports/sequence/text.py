@@ -128,7 +128,7 @@ class _Layout:
     def _lifelines(self, row: Row) -> "_Line":
         line = _Line(self._width)
         for column, state in zip(self._columns.values(), row.states, strict=True):
-            line.write(column, SIGN_BY_STATUS[state.status])
+            line.write(column, SIGN_BY_STATUS[state])
         if row.is_split and (wall := self._diagram.wall):
             line.write(self._spacing * wall.position - self._spacing // 2, "╏")
         return line

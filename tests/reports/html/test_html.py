@@ -12,32 +12,18 @@ from msgspec.structs import replace
 from selenium import webdriver
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.wait import WebDriverWait
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.cli.report import report
-from chaosctl.reports.html import page
 from tests.analysis.metrics.run_builder import RunBuilder, make_run_info
 from tests.reports.samples import failed_run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
 INJECTION = "</script><script>document.title='obeyed'</script><img src=x onerror=\"document.title='obeyed'\">"
-
-
-@pytest.fixture
-def open_page(browser, tmp_path):
-    """Return a function that opens a run's page from disk and returns the browser."""
-
-    def load(run: StoredRun):
-        file = tmp_path / "page.html"
-        file.write_text(page.render(run), encoding="utf-8")
-        browser.get_log("browser")  # Clears the log of earlier pages.
-        browser.get(file.as_uri())
-        return browser
-
-    return load
 
 
 def emulate_media(browser, scheme="light", media=""):
@@ -80,6 +66,9 @@ def test_node_output_is_escaped(open_page, store):
     browser = open_page(
         store(builder, {"verdict": "fail", "why": INJECTION, "reasons": [INJECTION], "checks": {INJECTION: check}})
     )
+    browser.find_element(By.CSS_SELECTOR, "[data-time]").click()
+    WebDriverWait(browser, 60).until(lambda _: browser.find_element(By.CLASS_NAME, "title").text)
+    assert INJECTION in browser.find_element(By.CLASS_NAME, "states").get_property("textContent")
     assert browser.title == "fail: by-hand"
     assert INJECTION in browser.find_element(By.CLASS_NAME, "reason").text
     assert len(browser.find_elements(By.CSS_SELECTOR, "script")) == 1
@@ -117,26 +106,6 @@ def test_an_outage_shows_in_the_row_of_its_node(open_page, store):
         By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text"
     )
     assert [row.text for row in rows] == ["all nodes", "n2"]
-
-
-def test_diagram_comes_first_and_steps_through_the_states_of_the_nodes(open_page, simulated):
-    browser = open_page(simulated("two-phase-commit/log-after-send"))
-    diagram = browser.find_element(By.CSS_SELECTOR, "main svg")
-    assert "sequence" in diagram.get_dom_attribute("class")
-    assert diagram.rect["y"] + diagram.rect["height"] < 900, "it fits the first screen"
-
-    states = []
-    for _ in browser.find_elements(By.CLASS_NAME, "step"):
-        browser.find_element(By.CSS_SELECTOR, ".stepper .wide").send_keys(Keys.ARROW_DOWN)
-        states.append(" ".join(browser.find_element(By.CLASS_NAME, "states").text.split()))
-    assert states[0] == "n1 running; n2 running; n3 running"
-    assert "n1 down; n2 commits; n3 prepared" in states
-    assert states[-1].endswith("n2 commits; n3 aborts")
-
-    browser.find_elements(By.CLASS_NAME, "step")[2].click()
-    assert len(browser.find_elements(By.CSS_SELECTOR, ".step:not(.later)")) == 3
-    browser.find_element(By.XPATH, "//button[.='Show all']").click()
-    assert not browser.find_elements(By.CSS_SELECTOR, ".step.later")
 
 
 def test_print_layout_fits_and_hides_controls(open_page, store):

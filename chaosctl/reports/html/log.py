@@ -1,0 +1,241 @@
+"""The *log* of a page: all operations, messages, faults and captioned events of a run, as steps of a diagram.
+
+The first diagram chooses a few steps. The log chooses none, so that the reader can: a click on a line of the timeline
+shows the steps around its time, and a click on an operation shows those that it caused.
+
+A page has room for MAX_RECORDS. Of a longer run, the log has an equal part around each line of the timeline.
+"""
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording, RunInfo, cached_per_recording
+from chaosctl.analysis.history.records import END_OF_TIME, NOT_SENT, EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.node.messages import RUNNER
+from chaosctl.reports.sequence.diagram import Diagram, Lifeline
+from chaosctl.reports.sequence.notes import Notes
+from chaosctl.reports.sequence.scene import Scene
+from chaosctl.reports.sequence.steps import Arrow, Note, NoteKind, Step, join
+from chaosctl.reports.sequence.threads import MAX_ROWS, Delivered, Emitted, Entry, Sent, Thread, entries_between
+from chaosctl.reports.sequence.words import answer_words, request_words, words_for
+from chaosctl.reports.transcript import Row, rows_in_order
+from chaosctl.support.units import NS_PER_MS
+
+MAX_RECORDS = MAX_ROWS
+"""Lines of the run's four files: as many as `entries_between` reads at once. A message takes two."""
+
+MAX_LIFELINES = 60
+
+MIN_LATE_NS = 20 * NS_PER_MS
+"""A message that a fault delayed for longer gets a second row where it arrives."""
+
+CAPTION = (
+    "A message is drawn where it was sent. Which operation caused it is inferred from the logs. "
+    "Messages of a node to itself are left out."
+)
+
+
+class Part(NamedTuple):
+    """Consecutive steps of a run."""
+
+    gap_before_ns: tuple[int, int] | None
+    """The times of the first and the last record that the log lacks before them."""
+    steps: Sequence[Step]
+
+
+class Log(NamedTuple):
+    """The steps of a run. `diagram` has their lifelines."""
+
+    diagram: Diagram
+    parts: list[Part]
+
+
+def log_of(recording: Recording, times_ns: Sequence[int]) -> Log:
+    """Return the whole run, or if it is too long, what happened around these times. Raises BadInput for a bad file."""
+    records = list(islice(rows_in_order(recording), MAX_RECORDS + 1))
+    excerpts = [_Excerpt(None, records)] if len(records) <= MAX_RECORDS else _excerpts(recording, times_ns)
+    parts = [Part(gap_ns, join(_steps_of(recording, records))) for gap_ns, records in excerpts]
+    names = dict.fromkeys(name for part in parts for step in part.steps for name in step.lifelines)
+    ordered = list(dict.fromkeys([*([CLIENT] if CLIENT in names else []), *recording.info.nodes, *names]))
+    caption = (
+        CAPTION if recording.info.sees_messages else f"{CAPTION} chaosctl may not see all messages of these nodes."
+    )
+    if len(ordered) > MAX_LIFELINES:
+        ordered, caption = ordered[:MAX_LIFELINES], f"{caption} Only the first {MAX_LIFELINES} lifelines are drawn."
+        parts = [Part(gap_ns, [step for step in steps if {*step.lifelines} <= {*ordered}]) for gap_ns, steps in parts]
+    lifelines = [Lifeline(name, _special_roles(name, recording.info)) for name in ordered]
+    return Log(Diagram(lifelines, (), caption, faults=Phases.of(recording).faults, terms=terms_of(recording)), parts)
+
+
+def _special_roles(node: str, info: RunInfo) -> tuple[str, ...]:
+    """Return the roles of a node that not all nodes have, and that its name does not tell."""
+    special = (role for role, nodes in info.placement.items() if node in nodes and len(nodes) < len(info.nodes))
+    return tuple(role for role in special if role != node)
+
+
+class _Excerpt(NamedTuple):
+    gap_before_ns: tuple[int, int] | None
+    records: list[Row]
+
+
+def _excerpts(recording: Recording, times_ns: Sequence[int]) -> list[_Excerpt]:
+    """Return an equal number of records before and after each time. The last excerpt may have only a gap."""
+    upcoming = deque(sorted(set(times_ns)) or [0])
+    half = MAX_RECORDS // (2 * len(upcoming))
+    excerpts = [_Excerpt(None, [])]
+    recent: deque[Row] = deque()
+    gap_ns: tuple[int, int] | None = None
+    wanted = 0
+    for record in rows_in_order(recording):
+        recent.append(record)
+        while upcoming and upcoming[0] <= record.time:
+            upcoming.popleft()
+            wanted = half
+        if wanted:
+            if gap_ns:
+                excerpts.append(_Excerpt(gap_ns, []))
+            excerpts[-1].records.extend(recent)
+            recent.clear()
+            gap_ns, wanted = None, wanted - 1
+        elif len(recent) > half:
+            dropped_ns = recent.popleft().time
+            gap_ns = (gap_ns[0] if gap_ns else dropped_ns), dropped_ns
+    if not upcoming and gap_ns:
+        return [*excerpts, _Excerpt((gap_ns[0], recent[-1].time), [])]
+    return [*excerpts, _Excerpt(gap_ns, list(recent))]
+
+
+def _steps_of(recording: Recording, records: Sequence[Row]) -> Iterator[Step]:
+    excerpt = Recording(
+        recording.info,
+        operations=[record for record in records if isinstance(record, Operation)],
+        events=[record for record in records if isinstance(record, EventRow)],
+        faults=[record for record in records if isinstance(record, FaultRow)],
+        messages=lambda: (record for record in records if isinstance(record, MessageRow)),
+    )
+    entries = entries_between(excerpt, -END_OF_TIME, END_OF_TIME)
+    steps = _Steps(recording, entries)
+    for entry in entries:
+        yield from steps.of(entry)
+
+
+class _Steps:
+    """Draws every entry. The messages of a client are drawn as its operations, unless they were lost."""
+
+    def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
+        self._info = recording.info
+        self._calls, self._clients = _calls_by_row(recording), _clients(recording)
+        self._notes = Notes(recording, Scene(-END_OF_TIME, END_OF_TIME, [], entries=entries))
+        messages = [entry for entry in entries if isinstance(entry, Sent)]
+        self._requests = {one.thread: one for one in messages if one.row.process in self._clients}
+        replies = (one for one in messages if one.delivered_ns is not None and one.row.dest in self._clients)
+        self._replies = {one.thread: one for one in replies}
+
+        # An application's messages carry the ID of their request, and that holds for their whole exchange.
+        by_id = {str(one.value): one.index for one in entries if isinstance(one, Operation) and one.type == "invoke"}
+        self._by_exchange = {
+            (one.row.connection, one.row.exchange): by_id[name]
+            for one in messages
+            for name in one.row.ids
+            if name in by_id
+        }
+
+    def of(self, entry: Entry) -> Iterator[Step]:
+        match entry:
+            case Operation() if entry.index in self._calls:
+                yield self._of_operation(entry)
+            case Sent() if self._is_drawn(entry):
+                yield self._of_message(entry)
+            case Delivered(time_ns=time_ns, message=message) if self._is_drawn(message):
+                is_duplicate = time_ns != message.delivered_ns
+                if is_duplicate or (message.faults and time_ns - message.row.time > MIN_LATE_NS):
+                    remark = "duplicate" if is_duplicate else "arrives only now"
+                    yield replace(self._of_message(message), time_ns=time_ns, remark=remark, is_marked=True)
+            case FaultRow():
+                yield from self._notes.of_fault(entry)
+            case Emitted():
+                yield from self._of_event(entry)
+
+    def _of_operation(self, row: Operation) -> Step:
+        call = self._calls[row.index]
+        index, node = call.invoked.index, row.node or call.invoked.node
+        request, reply = self._requests.get(index), self._replies.get(index)
+        if reply and (reply.delivered_ns or 0) > call.ended_ns:
+            reply = None  # The client had given up.
+        words = request_words(call) if row.type == "invoke" else answer_words(call)
+        arrow = Arrow(
+            time_ns=row.time, senders=(CLIENT,), receivers=(node,), label=words, is_of_request=True, operation=index
+        )
+        if row.type == "invoke" and call.error != NOT_SENT:
+            return _with_fate(arrow, request) if request else arrow
+        if row.type != "invoke" and (reply or row.is_answer):
+            sender, sent_ns = (reply.row.process, reply.row.time) if reply else (node, row.time)
+            return replace(arrow, time_ns=sent_ns, senders=(sender,), receivers=(CLIENT,), is_answer=True)
+        return Note(time_ns=row.time, lifelines=(CLIENT,), text=words, operation=index)
+
+    def _is_drawn(self, message: Sent) -> bool:
+        row = message.row
+        is_of_operation = row.process in self._clients or (row.dest in self._clients and not message.lost_because)
+        return row.process != row.dest and not is_of_operation
+
+    def _of_message(self, message: Sent) -> Arrow:
+        row = message.row
+        receiver = CLIENT if row.dest in self._clients else row.dest
+        is_of_application = row.connection > 0
+        thread = self._by_exchange.get((row.connection, row.exchange)) if is_of_application else message.thread
+        caption = row.type if is_of_application else self._info.message_captions.get(row.type)
+        arrow = Arrow(
+            time_ns=row.time,
+            senders=(row.process,),
+            receivers=(receiver,),
+            label=words_for(row.type, message.fields, caption),
+            is_answer=row.is_answer or row.in_reply_to is not None,
+            is_periodic=message.is_periodic and thread is None,
+            operation=_operation_of(thread),
+            transaction=str(message.fields.get("gid", "")),
+        )
+        return _with_fate(arrow, message)
+
+    def _of_event(self, event: Emitted) -> Iterator[Note]:
+        row, info = event.row, self._info
+        kinds: dict[str | None, NoteKind] = {info.leader_event: "leads", info.stepped_down_event: "steps-down"}
+        if row.role == RUNNER:
+            yield from self._notes.of_event(event)
+        elif row.event in kinds or row.event in info.event_captions:
+            yield Note(
+                time_ns=row.time,
+                lifelines=(row.node,),
+                text=words_for(row.event, row.fields, info.event_captions.get(row.event)),
+                kind=kinds.get(row.event, "event"),
+                operation=None if row.event in kinds else _operation_of(event.thread),
+                transaction=str(row.fields.get("gid", "")),
+            )
+
+
+def _with_fate(arrow: Arrow, message: Sent) -> Arrow:
+    if message.lost_because:
+        return replace(arrow, lost=frozenset(arrow.receivers))
+    if message.delivered_ns is None:  # The run or the excerpt ends first.
+        return replace(arrow, remark="on its way")
+    return replace(arrow, arrived_ns=message.delivered_ns)
+
+
+@cached_per_recording
+def _calls_by_row(recording: Recording) -> dict[int, Call]:
+    return {row.index: call for call in calls_of(recording) for row in call.rows}
+
+
+@cached_per_recording
+def _clients(recording: Recording) -> set[str]:
+    return {row.client for row in recording.operations}
+
+
+def _operation_of(thread: Thread) -> int | None:
+    return thread if thread is not None and thread >= 0 else None

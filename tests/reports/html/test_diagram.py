@@ -1,0 +1,167 @@
+"""What a reader can do with the sequence diagram of a page, in a real browser."""
+
+import re
+import shlex
+from functools import partialmethod
+
+import pytest
+from selenium.webdriver import ActionChains
+from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.wait import WebDriverWait
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.reports.html import log
+from chaosctl.reports.sequence.diagram import Diagram
+from tests.analysis.metrics.run_builder import RunBuilder
+
+pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
+
+TABLE = """
+const heads = [...document.querySelectorAll(".states thead th")].map((head) => head.textContent);
+const cells = [...document.querySelectorAll(".states td")];
+const name = (cell) => `${cell.parentNode.firstChild.textContent} ${heads[cell.cellIndex]}`;
+const entries = (some) => Object.fromEntries(some.map((cell) => [name(cell), cell.textContent]));
+return [entries(cells), entries(cells.filter((cell) => cell.querySelector("mark")))];
+"""
+
+
+def texts(browser, selector=".step"):
+    return browser.execute_script(
+        "return [...document.querySelectorAll(arguments[0])]"
+        ".map((row) => [...row.querySelectorAll('.words')].map((line) => line.textContent).join(' '))",
+        selector,
+    )
+
+
+def step_through(browser):
+    """Press a key for each row, without a click first. Return the cells, and the marked ones, after each."""
+    tables = []
+    for _ in texts(browser):
+        ActionChains(browser, duration=0).send_keys(Keys.ARROW_RIGHT).perform()
+        tables.append(browser.execute_script(TABLE))
+    return tables
+
+
+def draw(browser, selector):
+    """Click something that draws a part of the log, and return the words of its rows."""
+    title = browser.find_element(By.CLASS_NAME, "title")
+    before = title.text
+    ActionChains(browser, duration=0).click(browser.find_element(By.CSS_SELECTOR, selector)).perform()
+    WebDriverWait(browser, 60, poll_frequency=0.05).until(lambda _: title.text != before)
+    return texts(browser)
+
+
+def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page, simulated):
+    browser = open_page(simulated("two-phase-commit/log-after-send"))
+    metrics, diagram = (browser.find_element(By.CLASS_NAME, name) for name in ("highlights", "sequence"))
+    assert "availability" in metrics.text
+    assert "in-doubt-time" in metrics.text
+    assert metrics.rect["y"] < diagram.rect["y"] < 500
+
+    tables = step_through(browser)
+    marked = [changed for _, changed in tables]
+    assert {"n2 own part": "prepared", "n3 own part": "prepared"} in marked
+    assert {"n2 own part": "committed"} in marked
+    assert {"n3 own part": "aborted"} in marked
+    assert not any(cells["n1 decision"] == "commit" for cells, _ in tables), "that decision never reached the disk"
+
+    browser.find_elements(By.CSS_SELECTOR, ".step")[2].click()
+    assert len(texts(browser, ".step:not(.later)")) == 3
+    browser.find_element(By.XPATH, "//button[.='Show all']").click()
+    assert not texts(browser, ".later")
+
+
+def test_folds_open_to_what_they_count_and_acceptors_show_their_ballots(open_page, simulated, monkeypatch):
+    monkeypatch.setattr(Diagram, "rows", partialmethod(Diagram.rows, limit=16))
+    browser = open_page(simulated("paxos/duel"))
+    hidden = sum(int(re.search(r"\d+", text)[0]) for text in texts(browser, ".fold"))
+    arrows = len(texts(browser, ".is-arrow"))
+    assert hidden
+    while folds := browser.find_elements(By.CLASS_NAME, "fold"):
+        folds[0].send_keys(Keys.ENTER)
+    assert len(texts(browser, ".is-arrow")) == arrows + hidden
+
+    rows = texts(browser)
+    at, value = next((at, match[1]) for at, text in enumerate(rows) if (match := re.match(r"sees value (\d) ", text)))
+    browser.find_elements(By.CSS_SELECTOR, ".step")[at].click()
+    cells, _ = browser.execute_script(TABLE)
+    assert sum(cells[f"n{node} accepted"].endswith(f": {value}") for node in range(1, 6)) >= 3, "a majority of five"
+
+
+def test_crash_keeps_only_the_disk_and_a_new_entry_replaces_the_end_of_a_log(open_page, store):
+    builder = RunBuilder(pattern="raft").call(1, 1).event(2, "n1", "voted", term=1, candidate="n2")
+    for index in (1, 2, 3):
+        builder.event(2 + index, "n1", "appended", index=index, term=1, before=1)
+    builder.event(6, "n1", "committed", index=1).call(7, 1)
+    builder.fault(10, 20, targets=["n1"]).event(10, "n1", "killed", role="runner")
+    builder.event(30, "n1", "appended", index=2, term=4, before=1).call(40, 1)
+    builder.fault(50, 60, targets=["n1"]).event(60, "n1", "started", role="runner", wiped=True)
+    browser = open_page(store(builder))
+    draw(browser, "[data-time]")
+    seen = [
+        tuple(cells[f"n1 {name}"] for name in ("status", "term", "log", "commit")) for cells, _ in step_through(browser)
+    ]
+    nothing = "\N{EN DASH}"
+    # A log shows the term of each entry, and then its length.
+    assert seen.index(("running", "1", "111 3", "1")) < seen.index(("down", "1", "111 3", nothing))
+    assert ("running", "1", "14 2", nothing) in seen
+    assert seen[-1] == ("running", nothing, nothing, nothing)
+
+
+def with_many_writes(count):
+    """Write the value N at N * 10 ms. n2 crashes between the writes 100 and 101."""
+    builder = RunBuilder()
+    for number in range(count):
+        builder.call(10 * number, 5, f="write", value=number)
+    return builder.fault(1006, 1008, targets=["n2"])
+
+
+def test_a_line_of_the_timeline_or_an_operation_draws_its_part(open_page, store):
+    browser = open_page(store(with_many_writes(200)))
+    rows = draw(browser, "[data-time='1006000000']")
+    assert rows.index("write 100") < rows.index("crash") < rows.index("write 101")
+    while folds := browser.find_elements(By.CLASS_NAME, "fold"):
+        folds[0].send_keys(Keys.ENTER)
+    assert [text for text in texts(browser) if text.startswith("write")] == [f"write {n}" for n in range(200)]
+
+    request, _answer = draw(browser, "#operations [data-operation^='398 ']")
+    assert request == "write 199"
+
+
+def test_beyond_its_bound_a_page_names_a_command_that_shows_the_rest(open_page, store, monkeypatch):
+    monkeypatch.setattr(log, "MAX_RECORDS", 40)
+    run = store(with_many_writes(200))
+    browser = open_page(run)
+
+    def written_in(fold):
+        output = CliRunner().invoke(app, shlex.split(fold.partition(": chaosctl ")[2])).stdout
+        return {int(value) for value in re.findall(r"invoked +write (\d+)", output)}
+
+    draw(browser, "[data-time='1006000000']")
+    while folds := browser.find_elements(By.CSS_SELECTOR, ".fold[role]"):
+        folds[0].send_keys(Keys.ENTER)
+    drawn = {int(text.split()[1]) for text in texts(browser) if text.startswith("write")}
+    before, after = map(written_in, texts(browser, ".fold"))
+    assert 100 in drawn
+    assert len(drawn) <= 20
+    assert before | drawn | after == set(range(200))
+
+    assert draw(browser, "#operations [data-operation^='398 ']") == []
+    assert list(map(written_in, texts(browser, ".fold"))) == [{199}]
+
+
+def test_a_phone_scrolls_the_diagram_and_not_the_page(open_page, store):
+    browser = open_page(store(RunBuilder(nodes=7).call(0, 5).fault(10, 20, targets=["n7"])))
+    browser.execute_cdp_cmd(
+        "Emulation.setDeviceMetricsOverride", {"width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+    )
+    browser.refresh()
+    page_fits, scrolled = browser.execute_script(
+        "const page = document.documentElement, frame = document.querySelector('.stepper .wide');"
+        "frame.scrollLeft = 1000; return [page.scrollWidth <= page.clientWidth, frame.scrollLeft]"
+    )
+    browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+    assert page_fits
+    assert scrolled > 200
