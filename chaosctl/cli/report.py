@@ -13,7 +13,13 @@ import msgspec
 import typer
 
 from chaosctl.analysis.history.files.exploration import read_exploration
-from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, JUNIT_FILE, create_run_folder, write_text
+from chaosctl.analysis.history.files.folder import (
+    HTML_INDEX_FILE,
+    HTML_REPORT_FILE,
+    JUNIT_FILE,
+    create_run_folder,
+    write_text,
+)
 from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
@@ -30,7 +36,7 @@ def report(
     *,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run.")] = False,
     as_markdown: Annotated[bool, typer.Option("--markdown", help="Print Markdown.")] = False,
-    as_html: Annotated[bool, typer.Option("--html", help="Write report.html to the run folder.")] = False,
+    as_html: Annotated[bool, typer.Option("--html", help="Write report.html, and index.html for all results.")] = False,
     as_junit: Annotated[bool, typer.Option("--junit", help="Write junit.xml to the run folder, for CI.")] = False,
     as_transcript: Annotated[
         bool, typer.Option("--transcript", help="Print every event and message, one per line.")
@@ -50,7 +56,8 @@ def report(
     """Show a run: what happened, metrics and evidence.
 
     RUNS are run folders, or experiment names for their newest run. Default: the newest run. Two runs are shown side by
-    side. By default, --html and --junit cover all runs of the last command.
+    side. By default, --html and --junit cover all runs of the last command. --html also writes index.html, with the
+    newest verdict of each experiment and search in the results folder.
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
@@ -60,10 +67,8 @@ def report(
 
     if save_baseline:
         _save_baselines(runs or [])
-    elif as_files and runs:
-        _write_reports(find_runs(runs, results), as_html=as_html, as_junit=as_junit)
     elif as_files:
-        _write_last_command(results, as_html=as_html, as_junit=as_junit)
+        _write_files(runs or [], results, as_html=as_html, as_junit=as_junit)
     elif as_transcript:
         _print_transcripts(find_runs(runs or [], results), start, end)
     else:
@@ -160,7 +165,24 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
         print_comparison(run.baseline, quiet=quiet)
 
 
-# Reports as files in the run folders.
+# Reports as files in the results folder.
+
+
+def _write_files(runs: list[str], results: Path, *, as_html: bool, as_junit: bool) -> None:
+    """Write the reports of these runs, or else of the last command. With `as_html`, also write the index."""
+    from chaosctl.reports.html import index  # noqa: PLC0415 - slow to import.
+
+    try:
+        if runs:
+            _write_reports(find_runs(runs, results), as_html=as_html, as_junit=as_junit)
+        elif not as_html or not index.has_only_searches(results):
+            _write_last_command(results, as_html=as_html, as_junit=as_junit)
+    finally:  # One damaged run must not cost a CI job the overview of the others.
+        if as_html:
+            with showing_progress(), progress.step(f"Writing {HTML_INDEX_FILE}"):
+                file = index.write_index(results)
+            if file:
+                typer.echo(str(file))
 
 
 @showing_progress()

@@ -51,7 +51,8 @@ def _failures_table(document: SweepDocument, runs: Mapping[str, RunLink]) -> Tab
     for group in document["groups"]:
         checks = group["violates"]
         count = f"{group['count']:,}"
-        rows.append((printable(checks), count, sweep_text.seed_list(group), runs[checks], printable(group["why"])))
+        link = runs.get(checks, "-")
+        rows.append((printable(checks), count, sweep_text.seed_list(group), link, printable(group["why"])))
         commands.append(f"chaosctl report {shell_argument(group['run'])}" if group["run"] else "")
     return Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), rows, commands=commands)
 

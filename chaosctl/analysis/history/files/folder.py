@@ -2,7 +2,9 @@
 
     results/
         .last-command.json                the runs of the last command, if it had several or an error
+        index.html                        the newest verdict of everything below, from `report --html`
         bully-leader-crash/               one folder per experiment
+            sweep/, explore/              its newest search of that kind, as sweep.json or explore.json
             latest                        a link to its newest run
             2026-07-01T120000Z-42/        one run: UTC time and seed
                 experiment.toml, run.json                                         what ran
@@ -47,6 +49,7 @@ MESSAGES_FILE = "messages.jsonl.gz"
 FAULTS_FILE = "faults.jsonl"
 BASELINE_FILE = "baseline.json"
 HTML_REPORT_FILE = "report.html"
+HTML_INDEX_FILE = "index.html"
 JUNIT_FILE = "junit.xml"
 LATEST_LINK = "latest"
 LAST_COMMAND_FILE = ".last-command.json"

@@ -43,6 +43,11 @@ def find_runs(names: Sequence[str], results: Path) -> list[Path]:
     return resolve_all(lambda name: _find_run(name, results), names)
 
 
+def runs_of(experiment: Path) -> list[Path]:
+    """Return the run folders in an experiment's folder, the oldest first."""
+    return sorted(_runs_in(experiment), key=_start_order)
+
+
 def _find_run(name: str, results: Path) -> Path:
     if name == LATEST_LINK and not Path(name).exists():
         return _newest_run(results)

@@ -121,16 +121,23 @@ def read_run(folder: Path) -> StoredRun:
     recording.notes = _interruption_notes(folder, has_finished=bool(metadata.get("complete")))
     recording.complete = not recording.notes
 
-    metrics = _read_optional(folder / METRICS_FILE, dict[str, MeasuredMetric])
+    verdict, metrics = read_results(folder)
     return StoredRun(
         folder=folder,
         metadata=metadata,
         recording=recording,
-        verdict=_read_optional(folder / VERDICT_FILE, VerdictDocument),
-        metrics=None if metrics is None else RunMetrics(metrics),
+        verdict=verdict,
+        metrics=metrics,
         experiment=_read_experiment(folder / EXPERIMENT_FILE),
         baseline=_read_optional(folder / BASELINE_FILE, BaselineComparison),
     )
+
+
+def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | None]:
+    """Read only the verdict and the metrics of a run. Both are None if it did not finish."""
+    metrics = _read_optional(safe_join(folder, METRICS_FILE), dict[str, MeasuredMetric])
+    verdict = _read_optional(safe_join(folder, VERDICT_FILE), VerdictDocument)
+    return verdict, None if metrics is None else RunMetrics(metrics)
 
 
 @progress.step("Reading operations")

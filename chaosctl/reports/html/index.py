@@ -1,0 +1,224 @@
+"""index.html: one page for a results folder, which is what one opens in a CI artifact.
+
+It has an `Entry` for each experiment and search, the unexpected ones first:
+
+    ✗ FAIL  raft-crash  (expected pass)     availability 87.8 % (plot)     takeover-time >= 2.10 s (plot)
+
+An entry links to its page, which is written if it is missing or older than its results. What cannot be read gets an
+entry that says so. A folder that has neither runs nor searches is not ours, and is ignored.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+from urllib.parse import quote
+
+from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, read_exploration
+from chaosctl.analysis.history.files.folder import (
+    BASELINE_FILE,
+    HTML_INDEX_FILE,
+    HTML_REPORT_FILE,
+    VERDICT_FILE,
+    read_json,
+    safe_join,
+    validate_json,
+    write_text,
+)
+from chaosctl.analysis.history.files.run_lookup import read_last_command, runs_of
+from chaosctl.analysis.history.files.search_documents import CompareDocument, ExploreDocument, SweepDocument
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.reports.html import page, trends
+from chaosctl.reports.html.compare_page import compare_page
+from chaosctl.reports.html.explore_page import explore_page
+from chaosctl.reports.html.search_page import RunLink, write_run_page
+from chaosctl.reports.html.sweep_page import sweep_page
+from chaosctl.reports.searches import Headline, baseline_text, compare_text, explore_text, findings_text, sweep_text
+from chaosctl.reports.story import story_of
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.support.errors import BadInput, ChaosctlError
+from chaosctl.support.text import printable
+
+T = TypeVar("T")
+
+TONES = ("fail", "unknown", "expected", "pass")
+"""The CSS classes of verdicts, in the order of the page. Only the last two are as expected."""
+
+DAMAGE = (ChaosctlError, OSError, ValueError, LookupError, TypeError, ArithmeticError)
+"""What reading a result may raise. A file of the right shape can still hold nonsense, such as an unknown exit code."""
+
+
+@dataclass(frozen=True)
+class Entry:
+    """The newest result of an experiment or a search. Its texts are printable, but not escaped."""
+
+    headline: Headline
+    tone: str
+    reason: str
+    origin: str
+    """What made it, and when."""
+    page: Path | None = None
+    metrics: Sequence[trends.Trend] = ()
+
+    @property
+    def is_expected(self) -> bool:
+        return self.tone in TONES[2:]
+
+
+def write_index(results: Path) -> Path | None:
+    """Write the index and the pages that it links to. Return its path, or None if there are no results.
+
+    Raises RunError if the index cannot be written.
+    """
+    entries = list(_failed_starts(results))
+    entries += [_entry_or_damage(read, source, results) for read, source in _sources(results)]
+    if not entries:
+        return None
+    entries.sort(key=lambda entry: (TONES.index(entry.tone), entry.headline.subject))
+    unexpected = [entry for entry in entries if not entry.is_expected]
+    counts = f"{len(unexpected)} of {len(entries)} not" if unexpected else f"{len(entries)} of {len(entries)}"
+    html = page.render_template(
+        "index.html.j2",
+        title=f"Results: {counts} as expected",
+        tone=entries[0].tone if unexpected else "pass",
+        groups={"Not as expected": unexpected, "As expected": entries[len(unexpected) :]},
+        link=lambda path: quote(bytes(path.relative_to(results))),
+        trends=trends,
+    )
+    write_text(results / HTML_INDEX_FILE, html)
+    return results / HTML_INDEX_FILE
+
+
+def has_only_searches(results: Path) -> bool:
+    """Return whether searches have left results in this folder, but no run. A sweep that passes records none."""
+    sources = [source for _, source in _sources(results)]
+    return bool(sources) and not any(source.is_dir() for source in sources) and not any(_failed_starts(results))
+
+
+def _sources(results: Path) -> Iterator[tuple[Callable[[Path], Entry], Path]]:
+    """Yield each run folder or document that gets an entry, with the function that reads it."""
+    for experiment in sorted(results.glob("*")):
+        if experiment.is_symlink():
+            continue
+        with suppress(OSError):  # We may not even look inside, so it is not ours.
+            runs = runs_of(experiment)
+            explorations = [run for run in runs if (run / EXPLORATION_FILE).exists()]
+            if plain := [run for run in runs if run not in explorations]:
+                yield partial(_run_entry, earlier=plain[:-1]), plain[-1]
+            yield from ((_findings_entry, run) for run in explorations[-1:])
+            yield from ((_sweep_entry, file) for file in experiment.glob("sweep/sweep.json"))
+            yield from ((_explore_entry, file) for file in experiment.glob("explore/explore.json"))
+            yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
+
+
+def _entry_or_damage(read: Callable[[Path], Entry], source: Path, results: Path) -> Entry:
+    place = source.relative_to(results)
+    try:
+        return read(safe_join(results, *place.parts))
+    except DAMAGE as error:
+        headline = Headline("broken", "! NO VERDICT", printable(place.parts[0]), "(cannot be read)")
+        return Entry(headline, "fail", printable(str(error)), printable(str(place)))
+
+
+def _failed_starts(results: Path) -> Iterator[Entry]:
+    """Yield the experiments that the last command could not run. Their older runs may well have passed."""
+    with suppress(BadInput):
+        for name, why in read_last_command(results).errors.items():
+            headline = Headline("broken", "! NO VERDICT", printable(name), "(could not run)")
+            yield Entry(headline, "fail", printable(why), "the last command")
+
+
+# Runs.
+
+
+def _run_entry(folder: Path, earlier: Sequence[Path]) -> Entry:
+    run = read_run(folder)
+    story = story_of(run)
+    label = f"{UNICODE.verdicts.get(story.verdict, '!')} {story.label}"
+    headline = Headline(story.verdict, label, story.name, f"({story.expectation})")
+    tone, reason = story.tone, " ".join(story.reasons[:1])
+    if run.baseline is not None and run.is_worse and story.is_expected:
+        headline = Headline("fail", f"{UNICODE.verdicts['fail']} FAIL", story.name, "(worse than its baseline)")
+        tone, reason = "fail", baseline_text.regression_summary(run.baseline)
+    sources = [folder / VERDICT_FILE, folder / BASELINE_FILE]
+    file = _current_page(folder / HTML_REPORT_FILE, sources, lambda: page.render(run))
+    origin = f"{story.tested}; {trends.start_text(folder)}"
+    return Entry(headline, tone, reason, origin, file, trends.of_runs(run, earlier))
+
+
+def _findings_entry(folder: Path) -> Entry:
+    exploration = read_exploration(folder)
+    assert exploration is not None, "`_sources` has seen its file"
+    file = _current_page(folder / HTML_REPORT_FILE, [folder / EXPLORATION_FILE], lambda: page.render(read_run(folder)))
+    headline = findings_text.headline(exploration, UNICODE)
+    tone = page.tone_of(headline.verdict, exploration.exit_code)
+    return Entry(headline, tone, printable(exploration.why), f"explore; {trends.start_text(folder)}", file)
+
+
+# Searches. Each has left the document that its `--json` prints.
+
+
+def _sweep_entry(file: Path) -> Entry:
+    document = _read(file, SweepDocument)
+    html = _search_page(file, lambda: sweep_page(document, _failed_runs(document, file.parent)))
+    headline = sweep_text.headline(document, UNICODE)
+    tone = page.tone_of(headline.verdict, document["exit_code"])
+    origin = f"sweep; {sweep_text.tested_line(document).removeprefix('Tested: ')}"
+    return Entry(headline, tone, " ".join(sweep_text.summary(document)), origin, html, trends.of_sweep(document))
+
+
+def _failed_runs(document: SweepDocument, sweep_folder: Path) -> Mapping[str, RunLink]:
+    """Write the pages of the failed runs that are still there. They are beside the sweep, wherever it was moved."""
+    runs = {run.name: run for run in runs_of(sweep_folder.parent)}
+    kept = {group["violates"]: runs.get(Path(group["run"]).name) for group in document["groups"]}
+    return {checks: write_run_page(run, sweep_folder) for checks, run in kept.items() if run}
+
+
+def _explore_entry(file: Path) -> Entry:
+    document = _read(file, ExploreDocument)
+    html = _search_page(file, lambda: explore_page(document))
+    headline = explore_text.headline(document, UNICODE)
+    tone = page.tone_of(headline.verdict, document["exit_code"])
+    origin = f"explore; {explore_text.tested_line(document).removeprefix('Tested: ')}"
+    return Entry(headline, tone, " ".join(explore_text.summary(document)), origin, html)
+
+
+def _compare_entry(file: Path) -> Entry:
+    document = _read(file, CompareDocument)
+    html = _search_page(file, lambda: compare_page(document, (), {}))
+    headline = compare_text.headline(document, UNICODE)
+    tone = page.tone_of(headline.verdict, document["exit_code"])
+    reason = next(compare_text.column_notes(document), "")
+    origin = f"compare; {trends.start_text(file.parent)}"
+    return Entry(headline, tone, reason, origin, html, trends.of_comparison(document))
+
+
+def _newest_comparisons(folder: Path) -> Iterator[Path]:
+    """Yield the newest document for each set of variants. All comparisons share one folder."""
+    newest: dict[object, Path] = {}
+    for file in sorted(folder.glob("*/compare.json"), key=lambda file: file.parent.name):
+        if not file.parent.is_symlink():  # `latest`
+            try:
+                columns = _read(safe_join(file.parent, file.name), CompareDocument)["columns"]
+                newest[repr([(column["experiment"], column["label"], column["set"]) for column in columns])] = file
+            except BadInput:
+                newest[file] = file
+    yield from newest.values()
+
+
+def _read(file: Path, schema: type[T]) -> T:
+    return validate_json(file, read_json(file), schema)
+
+
+def _search_page(document: Path, render: Callable[[], str]) -> Path:
+    return _current_page(document.with_suffix(".html"), [document], render)
+
+
+def _current_page(file: Path, sources: Sequence[Path], render: Callable[[], str]) -> Path:
+    """Write a page, unless it is there and no older than its sources."""
+    changed_ns = max((source.stat().st_mtime_ns for source in sources if source.exists()), default=0)
+    if file.is_symlink() or not file.is_file() or file.stat().st_mtime_ns < changed_ns:
+        write_text(file, render())
+    return file

@@ -1,0 +1,141 @@
+"""The metrics of index.html: availability and the main metric of an entry, each with a small plot.
+
+    an experiment   its newest value        a point for each stored run, the oldest first
+    a sweep         the median of its seeds  a point for each quantile
+    a comparison    its worst variant        a point for each variant
+
+A plot's axis starts at 0, so that noise looks small. templates/index.html.j2 draws it.
+"""
+
+import math
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.files.search_documents import CompareDocument, SweepDocument, label_text
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_results
+from chaosctl.analysis.metrics import depends_on_time
+from chaosctl.reports.formatting import format_rounded
+from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, sweep_text
+from chaosctl.reports.summary import main_metric, unit_of
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import plural, printable
+
+MAX_RUNS = 30
+"""The newest runs that a plot shows."""
+
+# In SVG units.
+WIDTH, HEIGHT, MARGIN = 120, 36, 5
+
+
+class Sample(NamedTuple):
+    """A value, and where it comes from. It is None if it was not measured."""
+
+    label: str
+    value: float | None = None
+    is_lower_bound: bool = False
+    is_disturbed: bool = False
+    is_unexpected: bool = False
+    """Whether the verdict of its run was not the expected one."""
+
+
+@dataclass(frozen=True)
+class Trend:
+    """One metric: the sample that is printed, and all that are plotted."""
+
+    name: str
+    unit: str
+    shown: Sample
+    samples: Sequence[Sample]
+    note: str
+    """Says which sample is printed, and what the others are."""
+
+    def text(self, sample: Sample) -> str:
+        """Return "87.8 %", ">= 2.10 s" or "not measured"."""
+        if sample.value is None:
+            return "not measured"
+        value = format_rounded(sample.value, self.unit)
+        return f"{'>= ' if sample.is_lower_bound else ''}{value}{' (disturbed)' if sample.is_disturbed else ''}"
+
+    def points(self) -> Iterator[tuple[float, float, Sample]]:
+        """Yield the x and y of each sample. One without a value is at half height."""
+        values = [sample.value for sample in self.samples if sample.value is not None]
+        low, high = min([0, *values]), max([1 if self.unit == "share" else 0, *values])
+        for position, sample in enumerate(self.samples):
+            across = position / (len(self.samples) - 1) if len(self.samples) > 1 else 1
+            up = 0.5 if sample.value is None else (sample.value - low) / (high - low or 1)
+            x, y = MARGIN + across * (WIDTH - 2 * MARGIN), HEIGHT - MARGIN - up * (HEIGHT - 2 * MARGIN)
+            yield round(x, 1), round(y, 1), sample
+
+
+def of_runs(newest: StoredRun, earlier: Sequence[Path]) -> list[Trend]:
+    """Return the trends of an experiment, given its newest run and the folders of the others."""
+    runs = [(folder, *_results_or_nothing(folder)) for folder in earlier[1 - MAX_RUNS :]]
+    runs.append((newest.folder, newest.verdict, newest.metrics))
+    note = f"newest of {len(earlier) + 1} runs" if earlier else "1 run"
+    trends = []
+    for name in filter(None, ("availability", main_metric(newest))):
+        samples = [_sample_of_run(name, *run) for run in runs]
+        unit = "share" if name == "availability" else unit_of(newest, name)
+        trends.append(Trend(printable(name), unit, samples[-1], samples, note))
+    return trends
+
+
+def of_sweep(document: SweepDocument) -> list[Trend]:
+    """Return how the metrics of a sweep spread over its seeds."""
+    names = [key.removesuffix("/all") for key in document["metrics"]]
+    trends = []
+    for name in _availability_and_main(names, document["highlight"]):
+        spread = document["metrics"][f"{name}/all"]
+        samples = {at: Sample(at, float(spread[at]), at in spread.get("at_least", ())) for at in sweep_text.QUANTILES}
+        note = f"median of {spread['seeds']:,} {plural(spread['seeds'], 'seed')}"
+        trends.append(Trend(printable(name), spread["unit"], samples["median"], list(samples.values()), note))
+    return trends
+
+
+def of_comparison(document: CompareDocument) -> list[Trend]:
+    """Return the medians of a comparison's variants."""
+    rows = {row["metric"]: row for row in document["metrics"] if row["phase"] == "all" and not row["slice"]}
+    trends = []
+    for name in _availability_and_main(list(rows), document["highlight"]):
+        samples = []
+        for column, value in zip(document["columns"], rows[name]["values"], strict=True):
+            label = printable(label_text(column["label"]))
+            median, is_lower_bound = (value["median"], value["at_least"]) if value else (None, False)
+            is_disturbed = bool(column["disturbed"]) and depends_on_time(name)
+            samples.append(Sample(label, median, is_lower_bound, is_disturbed, is_unexpected=column["exit_code"] != 0))
+        word, sign = ("lowest", -1) if rows[name]["better"] == "higher" else ("highest", 1)
+        worst = max(samples, key=lambda sample: -math.inf if sample.value is None else sign * sample.value)
+        trends.append(Trend(printable(name), rows[name]["unit"], worst, samples, f"{word} median: {worst.label}"))
+    return trends
+
+
+def start_text(folder: Path) -> str:
+    """Return "2026-07-01 12:00:00 UTC" for the folder "2026-07-01T120000Z-42". Any other name stays as it is."""
+    return printable(re.sub(r"^([\d-]{10})T(\d\d)(\d\d)(\d\d)Z.*", r"\1 \2:\3:\4 UTC", folder.name))
+
+
+def _results_or_nothing(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | None]:
+    try:
+        return read_results(folder)
+    except BadInput:
+        return None, None
+
+
+def _sample_of_run(name: str, folder: Path, verdict: VerdictDocument | None, metrics: RunMetrics | None) -> Sample:
+    measured = metrics.find(name) if metrics else None
+    is_unexpected = verdict is None or not verdict.as_expected
+    label = f"{printable(folder.name)}, {verdict.verdict if verdict else 'no verdict'}"
+    if measured is None or measured.value is None or not math.isfinite(measured.value):
+        return Sample(label, is_unexpected=is_unexpected)
+    is_disturbed = verdict is not None and bool(verdict.disturbance) and depends_on_time(name)
+    return Sample(label, measured.value, measured.is_lower_bound, is_disturbed, is_unexpected)
+
+
+def _availability_and_main(measured: Sequence[str], highlighted: Sequence[str]) -> list[str]:
+    by_importance = dict.fromkeys(["availability", *highlighted, *CLIENT_METRICS, *INTERNAL_METRICS])
+    return [name for name in by_importance if name in measured][:2]

@@ -1,0 +1,110 @@
+"""`chaosctl report --html` writes one page for the results folder."""
+
+import json
+import re
+import shutil
+from html import unescape
+from pathlib import Path
+from urllib.parse import unquote
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from tests.conftest import SHORT_PAXOS
+
+RESULTS = Path("results")
+TOO_SLOW = '[[expect.thresholds]]\nmetric = "latency-p99"\nmax = 0.000001\n'
+
+
+def chaosctl(*words):
+    return CliRunner().invoke(app, words)
+
+
+def experiment(name, more=""):
+    Path(f"{name}.toml").write_text(SHORT_PAXOS.replace("ask", name) + more)
+    return f"{name}.toml"
+
+
+def index():
+    """Return the markup of each entry."""
+    return re.findall(r"(?s)<article.*?</article>", (RESULTS / "index.html").read_text(encoding="utf-8"))
+
+
+def words(markup):
+    return " ".join(unescape(re.sub(r"(?s)<svg.*?</svg>|<[^>]*>", " ", markup)).split())
+
+
+def linked_page(markup):
+    return (RESULTS / unquote(re.search(r'href="([^"]*)"', markup)[1])).read_text(encoding="utf-8")
+
+
+def test_newest_verdicts_come_with_the_unexpected_first_and_each_has_its_page():
+    chaosctl("run", "--simulate", experiment("a", TOO_SLOW))
+    chaosctl("run", "--simulate", experiment("z"))
+    chaosctl("run", "--simulate", experiment("z", TOO_SLOW))
+    chaosctl("run", "--simulate", experiment("a"))
+    assert chaosctl("report", "--html").stdout.split()[-1] == "results/index.html"
+
+    z, a = index()
+    assert words(z).startswith("✗ FAIL z (expected pass)")
+    assert words(a).startswith("✓ PASS a (as expected)")
+    assert re.search(r"availability 100 % newest of 2 runs latency-p99 [\d.]+ ms", words(z))
+    assert re.findall(r'class="sample( worse)?"', z) == ["", " worse"] * 2
+    assert "<title>fail: z" in linked_page(z), "the last command did not run it"
+    assert "<title>pass: a" in linked_page(a)
+
+
+@pytest.mark.thorough
+def test_searches_are_listed_although_they_wrote_no_page_and_no_run():
+    chaosctl("sweep", experiment("a"), "--seeds", "2", "--workers", "1")
+    chaosctl("explore", "a.toml", "--limit", "1", "--workers", "1")
+    for _ in range(2):
+        chaosctl("compare", "a.toml", "--vary", "system.nodes=3,5", "--seeds", "1")
+    assert chaosctl("report", "--html").exit_code == 0
+
+    exploration, *others = index()
+    assert "UNKNOWN a" in words(exploration), "--limit left faults untried"
+    assert sorted(re.search(r"<title>(\w+)", linked_page(entry))[1] for entry in index()) == [
+        "comparison",
+        "exploration",
+        "sweep",
+    ]
+    assert all("availability 100 %" in words(entry) for entry in others)
+
+
+def test_lower_bounds_and_missing_values_do_not_look_exact():
+    chaosctl("run", "--simulate", experiment("a", TOO_SLOW))
+    file = RESULTS / "a/latest/metrics.json"
+    measured = {"unit": "s", "values": [{"value": 2, "extra": {"at_least": True}}]}
+    file.write_text(json.dumps({"latency-p99": measured}))
+    chaosctl("report", "--html")
+
+    (entry,) = index()
+    assert words(entry).endswith("availability not measured 1 run latency-p99 >= 2 s 1 run")
+    assert "<circle" not in entry
+
+
+def test_damage_is_listed_and_foreign_folders_are_ignored():
+    for name in ("a", "b"):
+        chaosctl("run", "--simulate", experiment(name))
+    shutil.copytree((RESULTS / "b/latest").resolve(), RESULTS / "b/2001-01-01T000000Z-1")
+    for damaged in ("a/latest/verdict.json", "b/2001-01-01T000000Z-1/metrics.json", "<img>/sweep/sweep.json", "c/d/e"):
+        (RESULTS / damaged).parent.mkdir(parents=True, exist_ok=True)
+        (RESULTS / damaged).write_text("[<img>")
+    (RESULTS / "link").symlink_to("b")
+    assert chaosctl("report", "--html").exit_code == 0
+
+    assert [words(entry).partition(")")[0] for entry in index()] == [
+        "! NO VERDICT <img> (cannot be read",
+        "! NO VERDICT a (cannot be read",
+        "✓ PASS b (as expected",
+    ]
+    assert "<img>" not in "".join(index())
+
+
+def test_an_earlier_pass_does_not_hide_that_an_experiment_could_not_run():
+    chaosctl("run", "--simulate", experiment("a"))
+    chaosctl("run", "--simulate", experiment("a", "nonsense = 1\n"))
+    chaosctl("report", "--html")
+    assert "(could not run)" in words(index()[0])
