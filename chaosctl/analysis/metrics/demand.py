@@ -12,7 +12,8 @@ if it got no answer in time, or a slow one. Four rules turn operations into samp
    counts for that fault (`Demand.attributed_time_ns`).
 3. An operation that hangs until a fault ends, and is answered then, is no success of the system during that fault
    (`Demand._make_sample`).
-4. The start of a cluster is no outage. Operations that failed before its first answer are left out.
+4. The start of a cluster is no outage. Operations that failed before its first answer are left out, unless the first
+   fault started before that answer and while they were under way.
 """
 
 from bisect import bisect_left, bisect_right
@@ -100,9 +101,8 @@ class Demand:
         needless = {call.invoked.index for refusal in lasting_refusals(recording) for call in refusal.calls}
         calls = (call.as_unanswered() if call.invoked.index in needless else call for call in workload_calls(recording))
         all_calls = sorted(calls, key=lambda call: call.due_ns)
-        self.startup_end_ns = _end_of_startup_ns(all_calls, self.phases)
-        """Failures before this time are left out (rule 4)."""
-        self.calls = [call for call in all_calls if call.is_in_time or call.due_ns >= self.startup_end_ns]
+        self.startup_end_ns, self._startup_failures = _startup(all_calls, self.phases)
+        self.calls = [call for call in all_calls if not self.is_left_out(call)]
         """The operations that count, in the order in which they were due."""
         self.calls_by_route: dict[Route, list[Call]] = {}
         for call in self.calls:
@@ -143,6 +143,10 @@ class Demand:
             return "ok" if call.outcome == "ok" else "refused"
         return "late" if call.is_answered else call.outcome
 
+    def is_left_out(self, call: Call) -> bool:
+        """Return whether an operation failed only because the cluster was starting (rule 4)."""
+        return call.invoked.index in self._startup_failures
+
     def is_unserved(self, call: Call) -> bool:
         """Return whether an operation got no answer in time, or only after its fault."""
         return not call.is_in_time or call.invoked.index in self._outlasting_indexes
@@ -160,7 +164,7 @@ class Demand:
         fault_ns = _next_after(self._fault_starts, call.due_ns)
         if fault_ns is None or fault_ns > call.ended_ns or not self.is_affected(call):
             return call.due_ns
-        was_already_slow = fault_ns - call.due_ns > self._slow_above_ns_by_f[call.invoked.f]
+        was_already_slow = 0 < self._slow_above_ns_by_f[call.invoked.f] < fault_ns - call.due_ns
         return call.due_ns if was_already_slow else fault_ns
 
     def _samples_of(self, call: Call) -> Iterator[Sample]:
@@ -263,15 +267,19 @@ def slices_of(phases: Sequence[PhaseName], side: str, f: str, node: str) -> list
     return slices
 
 
-def _end_of_startup_ns(calls: Sequence[Call], phases: Phases) -> int:
-    """Return until when failures are due to the start of the cluster: its first answer, or an earlier fault.
+def _startup(calls: Sequence[Call], phases: Phases) -> tuple[int, set[int]]:
+    """Return when the start of the cluster ends, at its first answer or an earlier fault, and its failures by index.
 
-    Return 0 if there is nothing to leave out, or if the start took longer than MAX_STARTUP_SHARE allows.
+    Return 0 and no failures if there are none, or if the start took longer than MAX_STARTUP_SHARE allows.
     """
     answered_ns = min((call.ended_ns for call in calls if call.is_in_time), default=phases.end_ns)
     started_ns = min([answered_ns, *(fault.start_ns for fault in phases.faults)])
-    has_failures = any(not call.is_in_time and call.due_ns < started_ns for call in calls)
-    return started_ns if has_failures and started_ns <= MAX_STARTUP_SHARE * phases.duration_ns else 0
+    failures = [call for call in calls if not call.is_in_time and call.due_ns < started_ns]
+    if started_ns < answered_ns and phases.faults:  # What was still under way may have failed because of the fault.
+        failures = [call for call in failures if call.ended_ns < started_ns]
+    if not failures or started_ns > MAX_STARTUP_SHARE * phases.duration_ns:
+        return 0, set()
+    return started_ns, {call.invoked.index for call in failures}
 
 
 def _next_after(times: Sequence[int], time_ns: int) -> int | None:

@@ -227,7 +227,7 @@ def _result_of(call: Call, demand: Demand) -> str:
     """Return one of RESULTS."""
     if call.error == NOT_SENT:
         return "not-sent"
-    return "starting" if call.due_ns < demand.startup_end_ns and not call.is_in_time else demand.result_of(call)
+    return "starting" if demand.is_left_out(call) else demand.result_of(call)
 
 
 def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[Point]:

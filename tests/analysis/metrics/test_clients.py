@@ -80,6 +80,11 @@ def test_the_first_election_is_no_outage(simulate):
     assert run.metric("availability") == 1
 
 
+def test_first_operation_counts_if_a_fault_interrupts_it(simulate):
+    run = simulate("two-phase-commit/log-after-send")
+    assert (run.metric("availability"), run.metric("availability", phase="faults")) == (0, 0)
+
+
 def test_a_long_startup_counts_as_an_outage():
     run = call_every_100_ms(RunBuilder(), fails=lambda ms: ms < 6000)
     assert run.value("availability") == 2 / 8  # The last 2 s of a workload of 8 s.
