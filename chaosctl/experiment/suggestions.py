@@ -39,7 +39,13 @@ SYNONYMS = {
     "loss": "drop packet-loss",
     "pause": "freeze hang suspend gc",
     "clock": "skew drift",
+    # Metrics.
+    "longest-unavailability": "downtime outage outage-time unavailability",
+    "takeover-time": "failover failover-time election-time",
+    "availability": "uptime success-rate",
+    "lost-writes": "data-loss",
     # Keys.
+    "switch": "failover",
     "kind": "type fault action",
     "target": "node nodes",
     "groups": "sides partitions between",

@@ -30,15 +30,15 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
     """Check that a threshold has consistent bounds, and selects a value that this experiment can measure."""
     diagnostics = scope.diagnostics
     metrics = scope.catalogue.dimensions_by_metric()
+    if threshold.metric is not None and threshold.metric not in metrics:
+        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, sorted(metrics), "metric"))
+        return
     if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
     if threshold.min is not None and threshold.max is not None and threshold.min > threshold.max:
         diagnostics.add((*path, "min"), f"min is above max ({threshold.max:g}).")
 
     if threshold.metric is None:
-        return
-    if threshold.metric not in metrics:
-        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, sorted(metrics)))
         return
     if threshold.f is not None and "f" in metrics[threshold.metric]:
         scope.check_operation(threshold.f, (*path, "f"))
@@ -160,6 +160,10 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
         metric = threshold.get("metric") if isinstance(threshold, dict) else None
         if isinstance(metric, str) and metric in catalogue.dimensions_by_metric():
             _convert_bounds(threshold, catalogue.metric_unit(metric), ("expect", "thresholds", number), diagnostics)
+        elif isinstance(metric, str):
+            # The unit of an unknown metric is unknown too, so "500ms" may be right. Only the name gets an error.
+            threshold.pop("min", None)
+            threshold.pop("max", None)
 
 
 def _convert_bounds(threshold: TomlTable, unit: str, path: KeyPath, diagnostics: Diagnostics) -> None:
