@@ -69,6 +69,8 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     candidates += [metric_highlight(run, name, for_whole_run.get(name)) for name in names if name != "availability"]
 
     measured = [highlight for highlight in candidates if highlight is not None]
+    lines = Counter(highlight.name for highlight in measured)  # Two values of one metric must say how they differ.
+    measured = [each._replace(note=each.note or "whole run") if lines[each.name] > 1 else each for each in measured]
     return [*measured[:MAX_METRICS], *_waiting_operations(run), *_risen_latency(run)]
 
 
