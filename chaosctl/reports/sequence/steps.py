@@ -207,7 +207,7 @@ def _count_retries(rows: Iterable[Step]) -> list[Step]:
             key = frozenset(row.senders), frozenset(row.receivers), row.lost, row.text
             position = first_positions.setdefault(key, len(counted))
             # A message that arrives may change something, so only an unbroken series of those counts as one row.
-            if position < len(counted) and (row.lost or position == len(counted) - 1):
+            if position < len(counted) and (row.is_lost_to_all or position == len(counted) - 1):
                 first = counted[position]
                 assert isinstance(first, Arrow), "only the positions of arrows are noted"
                 counted[position] = replace(first, times=first.times + 1)
