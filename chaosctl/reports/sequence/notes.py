@@ -64,6 +64,7 @@ class Notes:
         rank = Rank.ESSENTIAL if is_of_scene else Rank.TURN
         is_start = row.phase == "applied"
         targets = tuple(fault.row.targets)
+        by_whom = " (by chaosctl: duration is over)" if row.is_cut_short else ""
         is_aimed = "match" in fault.row.details  # It hits only certain messages, and their arrows show that.
         if (style := NODE_FAULTS.get(row.kind)) and set(targets).issubset(self._info.nodes):
             if is_start:
@@ -71,13 +72,14 @@ class Notes:
                 yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.kind, rank=rank)
             else:
                 text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
+                text += by_whom
                 yield Note(time_ns=row.time, lifelines=targets, text=text, kind="recovery", rank=rank)
         elif is_start:
             text = describe_fault(row, self._info.nodes)
             yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_aimed else rank)
         elif not is_aimed and row.kind not in ("operator", "command"):
             text = "The partition heals" if row.kind == "partition" else printable(f'The fault "{row.name}" ends')
-            yield Note(time_ns=row.time, text=text, kind="recovery", rank=rank)
+            yield Note(time_ns=row.time, text=text + by_whom, kind="recovery", rank=rank)
 
     def of_event(self, event: Emitted) -> Iterator[Note]:
         """Yield the note of an event, if it is shown. Of the runner's events, only an unexpected exit is."""

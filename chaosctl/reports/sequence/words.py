@@ -45,7 +45,8 @@ def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
         return error_name(fields["code"])
     if caption is None:
         telling = [key for key, value in fields.items() if key not in UNINFORMATIVE_FIELDS and type(value) is not dict]
-        clauses = [f"{key} {text}" for key in telling if (text := _value_text(fields[key]))]
+        texts = {key: text for key in telling if (text := _value_text(fields[key]))}
+        clauses = [text if key == name.removesuffix("_ok") else f"{key} {text}" for key, text in texts.items()]
         return printable(", ".join([name.replace("_", " "), *clauses[:MAX_DEFAULT_FIELDS]]))
 
     def fill(placeholder: re.Match[str]) -> str:

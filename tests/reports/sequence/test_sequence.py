@@ -165,6 +165,7 @@ def test_every_arrow_is_in_the_log_and_the_diagram_fits(simulated, name):
         ({"granted": False, "term": 2}, "vote {granted}, term {term}", "vote no, term 2"),
         ({"ballot": [1, "n3"]}, "promise {ballot}, has accepted {accepted}", "promise 1.n3"),
         ({"type": "gossip_ok", "msg_id": 4, "a": 1, "b": [2], "c": 3}, None, "gossip ok, a 1, b [2]"),
+        ({"gossip": [2]}, None, "gossip ok, [2]"),
         ({"a": "\x1b[2J"}, "{a.__class__} {a}", r"\x1b[2J"),
     ],
 )
@@ -205,6 +206,14 @@ system = {{ pattern = "{pattern}", nodes = 3 }}
 workload = {{ rate = 50 }}
 faults = [{{ kind = "crash", target = "n1", restart_after = "500ms", {when} }}]
 """
+
+
+@pytest.mark.parametrize(
+    ("end", "words"), [("", "n1 restart (by chaosctl: duration is over)"), ('restart_after = "500ms", ', "n1 restart")]
+)
+def test_restart_is_ours_unless_the_file_has_it(simulated, end, words):
+    text = CRASH.format(pattern="primary-backup", when='at = "1s"').replace('restart_after = "500ms", ', end)
+    assert words in rows_as_text(simulated(text))
 
 
 @pytest.mark.parametrize("nth", [1, 40])
