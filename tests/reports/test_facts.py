@@ -364,9 +364,11 @@ def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
         render(run, console, **options)
         return console.file.getvalue()
 
-    for text in (printed(screen.render), printed(full.render), markdown.render(run), page.render(run)):
+    limits = dict.fromkeys([printed(screen.render), printed(full.render), markdown.render(run)], MAX_FACTS)
+    limits[page.render(run)] = page.MAX_TIMELINE_LINES  # Its timeline scrolls.
+    for text, limit in limits.items():
         shown = len(re.findall("n1 (crashes|restarts)", text))
-        assert 0 < shown < MAX_FACTS
+        assert 0 < shown < limit
         assert f"{600 - shown} more facts: chaosctl report --all " in text
     assert printed(full.render, show_all=True).count("n1 restarts") == 300
 
