@@ -26,5 +26,6 @@ FAULTS: dict[str, str] = {
     "reorder": "chaosctl.faults.link_faults:Reorder",
     "reset": "chaosctl.faults.link_faults:Reset",
     "stall": "chaosctl.faults.node_faults:Stall",
+    "status": "chaosctl.faults.link_faults:Status",
 }
 """The class of each `kind`, imported on first use."""

@@ -1,10 +1,10 @@
-"""Faults of messages: delay, loss, duplicate, reorder, reset, half-open and bandwidth.
+"""Faults of messages: delay, loss, duplicate, reorder, reset, half-open, status and bandwidth.
 
 `LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
 
 In a built-in pattern, the key `message` names a type of message. A user's own services exchange bytes over TCP, so
-there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay, reset and
-half-open can pick such a message out of its stream (`can_hit_one_message`).
+there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay, reset,
+half-open and status can pick such a message out of its stream (`can_hit_one_message`).
 """
 
 from collections.abc import Callable
@@ -19,7 +19,7 @@ from chaosctl.experiment.values import Duration, DurationRange, Range, Share
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.effect import Effect
-from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage, smtp_code
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import (
@@ -315,6 +315,31 @@ class HalfOpen(LinkFault):
         effect.forgets = True
         if effect.selects_by_label:
             effect.reset = 1.0  # The connection of that message is lost. `forgets` makes the loss silent.
+
+
+class Status(LinkFault):
+    """Answers HTTP requests or mails with an error, and closes their connection. The service does not get them."""
+
+    can_hit_one_message = True
+    needs_connections = True
+
+    kind: Literal["status"] = "status"
+    status: int = Field(503, ge=400, le=599)
+    """The HTTP status. A mail gets 451 in place of 408, 429 and 5xx, and else 554. SMTP codes such as 550 stay."""
+
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+        why_no_target = super().aim(occurrence, control)
+        label = occurrence.details.get("message") or occurrence.label
+        occurrence.details["status"] = smtp_code(self.status) if label == SMTP_MESSAGE else self.status
+        if label is None:  # Only the traffic will show whether the link carries requests or mails.
+            occurrence.details["mail_status"] = smtp_code(self.status)
+        return why_no_target
+
+    def impose(self, effect: Effect) -> None:
+        effect.status = self.status
+        effect.selects_by_label = True
+        matches_link = effect.matches
+        effect.matches = lambda source, dest, label: label != TCP_DATA and matches_link(source, dest, label)
 
 
 class Bandwidth(LinkFault):

@@ -111,12 +111,19 @@ def fault_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) ->
             text = f"the disk of {subject} {symptom}"
         case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
             text = _describe_link_fault(row, all_nodes, leader)
-        case "reset" | "half-open":
-            manner = "reset at random" if "probability" in details else row.kind
-            text = f"connections{_link_phrase(row, all_nodes, leader)} are {manner}"
+        case "reset" | "half-open" | "status":
+            text = _describe_connection_fault(row, _link_phrase(row, all_nodes, leader))
         case _:
             text = f'the fault "{row.name or row.kind}" is active'
     return printable(text)
+
+
+def _describe_connection_fault(row: FaultRow, link: str) -> str:
+    details = row.details
+    if row.kind == "status":
+        for_mail = f" (mails with {details['mail_status']})" if "mail_status" in details else ""
+        return f"calls{link} are answered with status {details.get('status')}{for_mail}"
+    return f"connections{link} are {'reset at random' if 'probability' in details else row.kind}"
 
 
 def _clock_errors(row: FaultRow, are: str) -> str:

@@ -117,7 +117,7 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     msg_id: int | None = None
     in_reply_to: int | None = None
     ids: tuple[str, ...] = ()
-    """The request IDs in the message. This field and the next four are set only in runs of a user's application."""
+    """The request IDs in the message. This field and the next five are set only in runs of a user's application."""
     connection: int = 0
     """The number of its connection, from 1. A message to or from a client has 0."""
     exchange: int = 0
@@ -125,6 +125,8 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     is_answer: bool = False
     commits: bool = False
     """Whether it asks for a lasting change, as COMMIT does, or confirms one."""
+    is_deadlock: bool = False
+    """Whether it is the error with which a database ends a deadlock."""
     body: msgspec.Raw = msgspec.Raw(b"")
     why: str = ""
     """Why it was dropped, such as loss, cut, dest-dead or inbox-full."""

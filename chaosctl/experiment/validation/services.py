@@ -93,6 +93,17 @@ class ServicesScope(Scope):
             self.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
         self._check_affected_traffic(fault, path)
 
+    def _check_status(self, fault: FaultTable, path: KeyPath) -> None:
+        """Check that a status fault aims at something that the proxy can answer."""
+        if self._transport == "packets" or not self.has_labels:
+            self.diagnostics.add((*path, "kind"), 'needs an application with network = "streams".')
+            return
+        selector = fault.when if fault.selects_only_its_trigger() else getattr(fault, "match", None) or fault
+        label = getattr(selector, "message", None) or ""
+        if "answer to " in label or label in self._client_messages():
+            problem = 'answers a call of one service to another. Name its label, such as "POST /pay" or "SMTP message".'
+            self.diagnostics.add(path, problem, at_key=True)
+
     def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
         messages = self._client_messages()
         if messages and word not in messages and not (may_be_label and self.has_labels):
@@ -198,6 +209,8 @@ class ServicesScope(Scope):
             self.diagnostics.add((*path, "kind"), 'needs network = "streams". Use a partition with a power cut.')
         if getattr(fault, "burst", None) and (is_on_packets or not self.has_labels):
             self.diagnostics.add((*path, "burst"), 'needs an application with network = "streams".', at_key=True)
+        if fault.kind == "status":
+            self._check_status(fault, path)
         if fault.kind == "duplicate" and affects_clients(fault):
             self.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
 

@@ -53,6 +53,8 @@ class Effect:
     """Probability that a message is dropped and its connection is reset."""
     forgets: bool = False
     """The server forgets a connection without telling its client: in place of a reset, or else each that is open."""
+    status: int = 0
+    """If not zero, the proxy answers a request with this HTTP status, and the server does not get it."""
     loss: float = 0.0
     """Probability that a message is lost."""
     duplicate: float = 0.0

@@ -11,11 +11,17 @@ client's request. The COMMIT belongs to the same exchange, so it has that ID in 
 import difflib
 import re
 from collections.abc import Awaitable, Callable
+from http import HTTPStatus
 
 import msgspec
 
 LABEL_WORD = r"[^ :/.,(){}]+"
 """A part of a label between its separators."""
+
+SMTP_MESSAGE = "SMTP message"
+"""The label of every mail."""
+
+SMTP_REFUSALS = (421, 450, 451, 452, 550, 551, 552, 553, 554)
 
 MAX_REMEMBERED_LABELS = 1000
 MAX_SUGGESTED_LABELS = 3
@@ -37,6 +43,18 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     """Whether it asks for a lasting change, as a COMMIT does, or is the answer that confirms one."""
     idempotency_key: int = 0
     """For a request over HTTP: a digest that is the same if the receiver can tell that it is sent again, or else 0."""
+    body: bytes = b""
+    """The start of the body of an HTTP request. For a mail, JSON with `to`, `subject` and `text`. Never logged."""
+    is_refusable: bool = False
+    """Whether the proxy can answer it with an error in place of the server: an HTTP request, or a mail."""
+    is_deadlock: bool = False
+    """Whether it is the error with which a database ends a deadlock."""
+    reads: frozenset[str] = frozenset()
+    """The tables that it reads, in lower case, or the masked keys of Redis."""
+    writes: frozenset[str] = frozenset()
+    """Those that it writes. A function or procedure that may write stands for its unknown tables: `fetch_job()`."""
+    locks: bool = False
+    """Whether it asks for a lock, as SELECT FOR UPDATE does. The locks that every write takes do not count."""
     is_delivered: bool = False
     connection: int = 0
     """The number of its connection, from 1. A message to or from a client has 0."""
@@ -50,6 +68,8 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     """The faults that have affected it so far, by their numbers in faults.jsonl."""
     is_lost_silently: bool = False
     """A fault sets this if the server is to forget the connection, where it would otherwise be reset."""
+    refusal_status: int = 0
+    """A fault sets this to the HTTP status with which the proxy is to answer it in place of the server."""
     hold: Hold | None = None
     """A fault sets this to keep the message back, for example until other requests have overtaken it.
 
@@ -76,6 +96,20 @@ class SeenLabels:
             return ""
         nearest = difflib.get_close_matches(wanted, self._labels, MAX_SUGGESTED_LABELS, cutoff=0)
         return "The nearest labels were " + ", ".join(f'"{label}"' for label in nearest)
+
+
+def smtp_code(status: int) -> int:
+    """Return the reply that refuses a mail as an HTTP status refuses a request. A code of SMTP stands for itself.
+
+    The first digits mean the opposite: in SMTP, 4 invites another try, and 5 is final.
+    """
+    if status in SMTP_REFUSALS:
+        return status
+    is_temporary = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in (
+        HTTPStatus.REQUEST_TIMEOUT,
+        HTTPStatus.TOO_MANY_REQUESTS,
+    )
+    return 451 if is_temporary else 554
 
 
 def has_label(label: str, wanted: str) -> bool:

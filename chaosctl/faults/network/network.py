@@ -94,9 +94,14 @@ class Network:
         delay_ns = 0
         is_reset = False
         for effect in self._effects:
-            if not effect.selects_by_label or (effect.needs_id and not labelled.ids) or not effect.selects(message):
+            is_unfit = (effect.needs_id and not labelled.ids) or (effect.status and not labelled.is_refusable)
+            if not effect.selects_by_label or is_unfit or not effect.selects(message):
                 continue
-            if effect.delay is not None:
+            if effect.status:
+                labelled.refusal_status = effect.status
+                effect.affected_count += 1
+                labelled.faults.add(effect.occurrence)
+            elif effect.delay is not None:
                 delay_ns += to_ns(effect.delay(self._random))
                 effect.affected_count += 1
                 labelled.faults.add(effect.occurrence)

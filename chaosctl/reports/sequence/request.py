@@ -16,6 +16,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.history.request_flow import CLIENT, Hop, RequestFlow
+from chaosctl.faults.network.labelled import SMTP_MESSAGE
 from chaosctl.reports.fault_text import describe_with_times, name_nodes
 from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
@@ -90,6 +91,9 @@ def _remark(hop: Hop) -> str:
     if "race" in hop.fault.details:
         return "held"
     kind = hop.fault.kind
+    if kind == "status":
+        is_mail = hop.label == SMTP_MESSAGE and "mail_status" in hop.fault.details
+        return f"refused with {hop.fault.details.get('mail_status' if is_mail else 'status')}"
     return f"{name_nodes(hop.fault.targets)} crashed" if kind == "crash" else FAULT_REMARKS.get(kind, kind)
 
 

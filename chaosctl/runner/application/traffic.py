@@ -167,6 +167,16 @@ class Connection:
             self._traffic.announce(message, _sent_row(message))
             yield frame.start, message
 
+    def unfinished_start(self) -> int | None:
+        return self._decoder.unfinished_start()
+
+    def refuse(self, message: LabelledMessage) -> bytes | None:
+        answer = self._decoder.refusal(message.exchange, message.refusal_status)
+        if answer is not None:
+            del self._in_transit[message.id]
+            self._log(message, "dropped", "refused")
+        return answer
+
     def delivered(self, message: LabelledMessage) -> None:
         del self._in_transit[message.id]
         message.is_delivered = True
@@ -191,6 +201,12 @@ class Connection:
             is_answer=frame.is_answer,
             commits=frame.commits,
             idempotency_key=frame.idempotency_key,
+            body=frame.body,
+            is_refusable=frame.is_refusable,
+            is_deadlock=frame.is_deadlock,
+            reads=frame.reads,
+            writes=frame.writes,
+            locks=frame.locks,
             connection=self._number,
             exchange=frame.exchange,
             ids=ids,
@@ -227,6 +243,7 @@ def _sent_row(message: LabelledMessage) -> MessageRow:
         exchange=message.exchange,
         is_answer=message.is_answer,
         commits=message.commits,
+        is_deadlock=message.is_deadlock,
     )
 
 

@@ -96,6 +96,12 @@ class LabelledConnection(Protocol):
         to this very message.
         """
 
+    def unfinished_start(self) -> int | None:
+        """Return where a request begins in the client's latest data, if that has its head but not all of its body."""
+
+    def refuse(self, message: LabelledMessage) -> bytes | None:
+        """Drop a request, and return the answer with its `refusal_status`. None while earlier answers are missing."""
+
     def delivered(self, message: LabelledMessage) -> None:
         """Note that the receiver has got a message."""
 

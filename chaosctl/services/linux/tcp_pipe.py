@@ -49,6 +49,13 @@ At 100 kB/s, a turn is a segment of 5 kB. A segment keeps its arrival time when 
 most two turns ahead. The link is thus back at full speed within 100 ms.
 """
 
+MAX_UNFINISHED_S = 1.0
+MAX_UNFINISHED_BYTES = 1024 * 1024
+"""The head of an HTTP request waits for its body, up to these limits.
+
+A fault sees a request only when it ends, and a server that has the head might act on it before.
+"""
+
 KEEP_ALIVE_S = 1.0
 """A socket with keep-alive counts as probing after this time. Its own setting may be two hours, which no run lasts."""
 
@@ -61,6 +68,8 @@ class _Flag(Enum):
     RST = auto()
     SILENCE = auto()
     """No flag of TCP: the server forgets the connection at this point of the stream."""
+    REFUSAL = auto()
+    """No flag of TCP: the proxy answers a request in place of the server, and closes the connection."""
 
 
 Segment = bytes | _Flag
@@ -95,6 +104,8 @@ class Pipe:
         self._in_flight_bytes = 0
         self._window_waiters = trio.lowlevel.ParkingLot()
         self._may_count_as_ambiguous = len(sender.nodes) > 1  # Each connection counts only once.
+        self._unfinished = b""  # The start of a request, which waits for its rest.
+        self._unfinished_deadline = 0.0
         self.closed = trio.Event()
         """Set when the sender's half-close has been delivered."""
 
@@ -120,8 +131,14 @@ class Pipe:
 
     async def read(self) -> None:
         """Transmit the sender's data, followed by its close, its reset, or both."""
-        while data := await self._sender.receive():
+        while data := await self._receive():
             for part in self._split_at_faults(data):
+                if part.ending is _Flag.REFUSAL:
+                    await self._transmit(part.ending, part.messages, part.delay_ns)
+                    while await self._sender.receive():
+                        pass
+                    self.closed.set()
+                    return
                 if part.ending is not None:
                     await self._transmit(part.ending)  # Behind the earlier messages, which still arrive.
                     return
@@ -134,7 +151,20 @@ class Pipe:
         await self._sender.stopped_receiving.wait()
         await self._transmit(_Flag.RST)
 
-    def _split_at_faults(self, data: bytes) -> list[_Part]:
+    async def _receive(self) -> bytes:
+        """Return the sender's next data. An unfinished request goes on alone if its rest does not come."""
+        if not self._unfinished:
+            return await self._sender.receive()
+        data = None
+        if len(self._unfinished) < MAX_UNFINISHED_BYTES:
+            with trio.move_on_at(self._unfinished_deadline):
+                data = await self._sender.receive()
+        if not data:
+            await self._transmit_data(self._unfinished, (), delay_ns=0)
+            self._unfinished = b""
+        return await self._sender.receive() if data is None else data
+
+    def _split_at_faults(self, received: bytes) -> list[_Part]:
         """Split received bytes, so that a new part begins at each message that a fault hits, such as a COMMIT.
 
         If the bytes hold the messages A, B and C, and a fault delays B, the parts are A and BC. If the fault resets the
@@ -143,14 +173,17 @@ class Pipe:
         This method must not await. A message can start a fault that ends at once, and we must ask the network before
         any other task can end it.
         """
-        parts = [_Part(data)]
         if self._labelled_connection is None:
-            return parts
+            return [_Part(received)]
 
+        kept_size = len(self._unfinished)
+        data, self._unfinished = self._unfinished + received, b""
+        parts = [_Part(data)]
         part_start = 0
-        for message_start, message in self._labelled_connection.read(data, from_client=self._from_client):
+        for start, message in self._labelled_connection.read(received, from_client=self._from_client):
+            message_start = start and start + kept_size
             delay_ns = self._network.intercept(message)
-            if delay_ns != 0:  # None means that the fault ends the connection.
+            if delay_ns != 0 or message.refusal_status:  # None means that the fault ends the connection.
                 boundary = max(message_start, part_start)  # Messages of different AMQP channels may overlap.
                 parts[-1].data = data[part_start:boundary]
                 parts.append(_Part(data[boundary:], delay_ns=delay_ns or 0))
@@ -158,7 +191,18 @@ class Pipe:
             parts[-1].messages.append(message)
             if delay_ns is None:
                 parts[-1].ending = _Flag.SILENCE if message.is_lost_silently else _Flag.RST
-                break
+                return parts
+            if message.refusal_status:
+                parts[-1].ending = _Flag.REFUSAL
+                return parts
+
+        if kept_size and not parts[-1].messages:
+            self._unfinished = data
+            return []
+        if self._from_client and (unfinished_start := self._labelled_connection.unfinished_start()) is not None:
+            self._unfinished = received[unfinished_start:]
+            self._unfinished_deadline = trio.current_time() + MAX_UNFINISHED_S
+            parts[-1].data = parts[-1].data[: -len(self._unfinished)]
         return parts
 
     async def _transmit_data(self, data: bytes, messages: Sequence[LabelledMessage], delay_ns: int) -> None:
@@ -198,6 +242,9 @@ class Pipe:
                 if message.hold is not None:
                     await message.hold()  # A fault may keep the message back until some condition holds.
 
+            if segment is _Flag.REFUSAL:
+                await self._refuse(*messages)
+                return
             if segment in (_Flag.RST, _Flag.SILENCE):
                 await self._receiver.flush()
                 if segment is _Flag.SILENCE:
@@ -213,6 +260,13 @@ class Pipe:
 
             self._in_flight_bytes -= _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
             self._window_waiters.unpark()
+
+    async def _refuse(self, request: LabelledMessage) -> None:
+        """Answer a request in place of the server, once that has answered all earlier ones."""
+        assert self._labelled_connection is not None, "only a labelled message can be refused"
+        while (answer := self._labelled_connection.refuse(request)) is None:  # noqa: ASYNC110 - only after pipelining.
+            await trio.sleep(FLUSH_POLL_S)
+        self._receiver.replace_by(answer)
 
     async def _wait_for_arrival(self, segment: Segment, due_ns: int) -> None:
         """Wait until a segment has arrived; one that meets a partition on its way is sent again."""
@@ -323,6 +377,7 @@ class Endpoint:
     was_reset: bool = False
     has_forgotten: trio.Event = field(default_factory=trio.Event)
     """Set to end the connection without telling the other side."""
+    _substitute: bytes = b""
 
     async def receive(self) -> bytes:
         """Return the next data; nothing after a close or a reset."""
@@ -331,6 +386,14 @@ class Endpoint:
         except trio.BrokenResourceError as error:
             self._note_broken(error)
             return b""
+        except trio.ClosedResourceError:
+            data, self._substitute = self._substitute, b""
+            return data
+
+    def replace_by(self, data: bytes) -> None:
+        """Reset this side, which may have the start of a request. To the other, it seems to send `data` and close."""
+        self._substitute = data
+        self.reset()
 
     async def send(self, segment: Segment) -> None:
         """Send data or a half-close. If this side has gone, what it wrote before can still be received."""

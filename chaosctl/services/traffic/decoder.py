@@ -19,6 +19,7 @@ from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST, Answer
 from chaosctl.services.traffic.mariadb import MariaDbParser
 from chaosctl.services.traffic.postgresql import PostgreSqlParser
 from chaosctl.services.traffic.redis import RedisParser
+from chaosctl.services.traffic.smtp import GREETING, SmtpParser
 from chaosctl.services.traffic.stream import ByteStream, Frame, Parser, Parsing, Unreadable
 
 PARSERS: dict[str, type[Parser]] = {
@@ -35,21 +36,26 @@ TLS_HANDSHAKE = b"\x16"
 
 
 class Decoder:
-    """Labels the messages of one connection. `kind` is the server's, such as "postgresql"; any other means HTTP."""
+    """Labels the messages of one connection.
+
+    `kind` is the server's, such as "postgresql". Any other means SMTP if the server greets first, and else HTTP.
+    """
 
     def __init__(self, kind: str | None, ids: FollowedIds | None = None) -> None:
         self.unreadable: str | None = None
         """Why the frames are only turns from now on, such as "TLS". It is set once."""
-        self.parser = parser = PARSERS[kind]() if kind in PARSERS else HttpParser()
-        ids = ids or FollowedIds()
-        self._client_stream = ByteStream(ids, partial(_read_client, parser))
-        self._server_stream = ByteStream(ids, parser.read_server)
-        self._turns = _Turns(ids)
+        self._ids = ids or FollowedIds()
+        self._may_be_smtp = kind not in PARSERS
+        self._use(PARSERS[kind]() if kind in PARSERS else HttpParser())
+        self._turns = _Turns(self._ids)
 
     def feed(self, data: bytes, *, from_client: bool) -> list[Frame]:
         """Return the messages that end in these bytes, in order. Call it before you pass them on. It never raises."""
         if self.unreadable:
             return self._turns.feed(data, from_client=from_client)
+        if self._may_be_smtp and not from_client and data.startswith(GREETING[:1]):
+            self._use(SmtpParser())
+        self._may_be_smtp = False
         stream = self._client_stream if from_client else self._server_stream
         try:
             stream.feed(bytes(data))
@@ -61,17 +67,31 @@ class Decoder:
             return self._turns.feed(data, from_client=from_client)
         return stream.frames
 
+    def unfinished_start(self) -> int | None:
+        """Return where a request begins in the client's latest bytes, if they have its head but not all of its body."""
+        return None if self.unreadable else self._client_stream.unfinished_start
+
+    def refusal(self, exchange: int, status: int) -> bytes | None:
+        """Return the answer that refuses a request that `is_refusable`. None while earlier answers are missing."""
+        assert isinstance(self.parser, HttpParser | SmtpParser), "no other parser finds refusable requests"
+        return self.parser.refusal(exchange, status)
+
+    def _use(self, parser: Parser) -> None:
+        self.parser = parser
+        self._client_stream = ByteStream(self._ids, partial(_read_client, parser))
+        self._server_stream = ByteStream(self._ids, parser.read_server)
+
 
 class _Turns:
-    """Cuts traffic into messages if no parser can read it, such as SMTP, MongoDB, gRPC or TLS.
+    """Cuts traffic into messages if no parser can read it, such as Memcached, MongoDB, gRPC or TLS.
 
     Most protocols take *turns*: the client sends until the server answers. So the first bytes of each turn count as a
     message, and a fault that hits them stops the whole turn. Some sides go on without an answer, as a server does that
     pushes jobs. There, the ID of another request begins a new message.
 
-        client   EHLO shop        unread request
-        server   250-mail         answer to unread request
-        server   250 SIZE         the same turn
+        client   get cart         unread request
+        server   VALUE cart 0 2   answer to unread request
+        server   END              the same turn
 
     A request may do anything, so each counts as a commit.
     """

@@ -11,17 +11,20 @@ next request. We only listen, and a client may send several requests without wai
 `h11.Connection`, in the role of its receiver.
 """
 
+import json
 import re
 from collections import deque
 from collections.abc import Iterable
 from http import HTTPStatus
+from http.client import responses
 from itertools import count
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import h11
+from msgspec.structs import replace
 
-from chaosctl.services.traffic.labels import AnswerKind, Meaning, mask_name
+from chaosctl.services.traffic.labels import MAX_BODY_BYTES, AnswerKind, Meaning, mask_name
 from chaosctl.services.traffic.stream import MAX_KEPT_BYTES, ByteStream, Parsing, Unreadable, check_table_size
 
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
@@ -47,6 +50,7 @@ class HttpParser:
 
     def __init__(self) -> None:
         self._unanswered: deque[Request] = deque()
+        self._answered_exchange = 0  # The last one whose response has ended.
         self._part_exchanges = count(-1, -1)  # Each part has its own, or it would get the IDs of all earlier ones.
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
@@ -64,8 +68,10 @@ class HttpParser:
             meaning = Meaning(f"{method} {path}", exchange, commits, idempotency_key=hash(key) if key else 0)
             self._unanswered.append(Request(method, meaning))  # Before the body: a server need not wait for it.
             check_table_size(self._unanswered, "unanswered requests")
-            yield from _read_body(stream, connection)
-            stream.end_message(meaning)
+            if not connection.they_are_waiting_for_100_continue:
+                stream.keep_together()
+            body = yield from _read_body(stream, connection)
+            stream.end_message(replace(meaning, body=body, is_refusable=bool(self._unanswered)))
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         while True:
@@ -84,6 +90,17 @@ class HttpParser:
             is_error = head.status_code >= HTTPStatus.BAD_REQUEST
             answer = request.meaning.answer(AnswerKind.ERROR if is_error else AnswerKind.OK)
             yield from self._read_answer_body(stream, connection, dict(head.headers), answer)
+            self._answered_exchange = max(self._answered_exchange, answer.exchange)
+
+    def refusal(self, exchange: int, status: int) -> bytes | None:
+        """Return a response with this status to a request, or None while the server owes an earlier one."""
+        if self._answered_exchange < exchange - 1:
+            return None
+        reason = responses.get(status, "Error")
+        body = json.dumps({"error": reason})
+        head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        is_head = bool(self._unanswered) and self._unanswered[0].method == "HEAD"
+        return f"{head}Connection: close\r\n\r\n{'' if is_head else body}".encode()
 
     def _read_answer_body(
         self, stream: ByteStream, connection: h11.Connection, headers: dict[bytes, bytes], answer: Meaning
@@ -150,16 +167,20 @@ def _read_head(stream: ByteStream, connection: h11.Connection) -> Parsing[object
     return _next_event(connection)
 
 
-def _read_body(stream: ByteStream, connection: h11.Connection) -> Parsing[None]:
-    """Read to the end of the body, and leave the next message unread."""
+def _read_body(stream: ByteStream, connection: h11.Connection) -> Parsing[bytes]:
+    """Read to the end of the body, and leave the next message unread. Returns the first `MAX_BODY_BYTES`."""
+    body = bytearray()
     event = _next_event(connection)
     while not isinstance(event, h11.EndOfMessage):
         if event is h11.NEED_DATA:
             data = yield from stream.read_some()
             connection.receive_data(data)
+        elif isinstance(event, h11.Data):
+            body += event.data[: MAX_BODY_BYTES - len(body)]
         event = _next_event(connection)
     next_message, _ = connection.trailing_data
     stream.unread(len(next_message))
+    return bytes(body)
 
 
 def _next_event(connection: h11.Connection) -> object:

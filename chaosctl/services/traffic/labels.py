@@ -16,6 +16,7 @@ UNREAD_REQUEST = "unread request"
 UNREAD_PUSH = "unread message"
 """The labels of what a client sends, and of what a server sends unasked, in a protocol that we cannot read."""
 
+MAX_BODY_BYTES = 64 * 1024
 MAX_NAME_LENGTH = 60
 MAX_LISTED_LABELS = 4
 MAX_MASKED_BYTES = 1024
@@ -66,12 +67,24 @@ class Meaning(msgspec.Struct, frozen=True):
     is_answer: bool = False
     idempotency_key: int = 0
     """A digest that is the same if the receiver can tell that the request is sent again, or else 0."""
+    body: bytes = b""
+    """The start of the body of an HTTP request. For a mail, JSON with `to`, `subject` and `text`."""
+    is_refusable: bool = False
+    """Whether the proxy can answer it with an error in place of the server: an HTTP request, or a mail."""
+    is_deadlock: bool = False
+    """Whether it is the error with which a database ends a deadlock."""
+    reads: frozenset[str] = frozenset()
+    """The tables that it reads, in lower case, or the masked keys of Redis."""
+    writes: frozenset[str] = frozenset()
+    """Those that it writes. A function or procedure that may write stands for its unknown tables: `fetch_job()`."""
+    locks: bool = False
+    """Whether it asks for a lock, as SELECT FOR UPDATE does. The locks that every write takes do not count."""
 
-    def answer(self, outcome: AnswerKind = AnswerKind.OK) -> "Meaning":
+    def answer(self, outcome: AnswerKind = AnswerKind.OK, *, is_deadlock: bool = False) -> "Meaning":
         """Return the meaning of the answer to this request."""
         label = f"{outcome} {self.label}" if self.label else ""
         commits = self.commits and outcome is not AnswerKind.ERROR
-        return Meaning(label, self.exchange, commits, is_answer=True)
+        return Meaning(label, self.exchange, commits, is_answer=True, is_deadlock=is_deadlock)
 
 
 class LabelList:

@@ -37,6 +37,7 @@ class MariaDbParser:
     def __init__(self) -> None:
         self._capabilities = 0
         self._server_status: int = Status.AUTOCOMMIT  # From the latest OK or EOF.
+        self._is_deadlock = False  # Of the answer that is being read.
         self._transactions = TransactionTracker()
         self._prepared_by_id: dict[bytes, sql.Statement] = {}
         self._unanswered: deque[Request] = deque()
@@ -104,9 +105,10 @@ class MariaDbParser:
             if not self._unanswered:  # The server says why it closes the connection.
                 continue
             request = self._unanswered[0]
+            self._is_deadlock = False
             outcome = yield from self._read_answer(stream, request, payload)
             self._unanswered.popleft()
-            stream.end_message(request.meaning.answer(outcome))
+            stream.end_message(request.meaning.answer(outcome, is_deadlock=self._is_deadlock))
 
             # An error has no status, and one is out of date if the client has sent further commands.
             is_status_current = outcome is not AnswerKind.ERROR and not self._unanswered
@@ -119,7 +121,7 @@ class MariaDbParser:
             while not payload.startswith((wire.OK_PACKET, wire.ERROR_PACKET)):
                 payload = yield from read_server_payload(stream)
         if payload.startswith(wire.ERROR_PACKET):
-            return AnswerKind.ERROR
+            return self._on_error(payload)
 
         match request.command:
             case Command.QUERY | Command.EXECUTE | Command.BULK_EXECUTE:
@@ -131,6 +133,10 @@ class MariaDbParser:
             case _ if payload.startswith(wire.OK_PACKET):
                 self._server_status = wire.parse_ok(payload).status
         return AnswerKind.OK
+
+    def _on_error(self, payload: bytes) -> AnswerKind:
+        self._is_deadlock = payload.startswith(wire.DEADLOCK_PACKET)
+        return AnswerKind.ERROR
 
     def _read_prepared(self, stream: ByteStream, statement: sql.Statement, answer: PrepareOk) -> Parsing[None]:
         """Remember the ID that the server gave a statement, and skip the definitions that follow."""
@@ -158,7 +164,7 @@ class MariaDbParser:
         if payload.startswith(wire.LOCAL_FILE_PACKET):
             raise Unreadable("LOAD DATA LOCAL")
         if payload.startswith(wire.ERROR_PACKET):
-            return AnswerKind.ERROR
+            return self._on_error(payload)
         if not payload.startswith(wire.OK_PACKET):
             return (yield from self._read_result_set(stream, payload))
 
@@ -193,7 +199,7 @@ class MariaDbParser:
         outcome = AnswerKind.EMPTY
         while not wire.is_eof(payload):
             if payload.startswith(wire.ERROR_PACKET):
-                return AnswerKind.ERROR
+                return self._on_error(payload)
             outcome = AnswerKind.OK
             payload = yield from read_server_payload(stream)
         self._server_status = wire.status_of_eof(payload, self._capabilities)

@@ -24,6 +24,7 @@ OK_PACKET = b"\x00"
 LOCAL_FILE_PACKET = b"\xfb"
 EOF_PACKET = b"\xfe"
 ERROR_PACKET = b"\xff"
+DEADLOCK_PACKET = ERROR_PACKET + (1213).to_bytes(2, "little")
 PROGRESS_PACKET = b"\xff\xff\xff"
 
 

@@ -62,6 +62,7 @@ STATEMENT_ENDS = (COMMAND_COMPLETE, PORTAL_SUSPENDED, EMPTY_QUERY, ERROR)
 # Values within messages.
 ENCRYPTION_DECLINED = b"N"
 STATUS_IDLE = b"I"  # In ReadyForQuery: no transaction is open.
+DEADLOCK_FIELD = b"\0C40P01\0"  # In ErrorResponse, after the severity: the SQLSTATE.
 TARGET_STATEMENT = b"S"  # In Close: the name is that of a prepared statement, not of a portal.
 
 
@@ -82,6 +83,7 @@ class PostgreSqlParser:
         self._portals: dict[bytes, sql.Statement] = {}
         self._unanswered: deque[Request] = deque()
         self._simple_query_outcome = AnswerKind.OK  # So far.
+        self._is_simple_query_deadlocked = False
         self._notification_count = 0
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
@@ -166,13 +168,15 @@ class PostgreSqlParser:
         """Answer an Execute at once. The answer to a Query ends only with ReadyForQuery."""
         request = self._unanswered[0]
         outcome = _outcome_of(request, message_type, tag)
+        is_deadlock = message_type == ERROR and DEADLOCK_FIELD in tag
         if request.message_type == EXECUTE:
             self._unanswered.popleft()
-            stream.end_message(request.meaning.answer(outcome))
+            stream.end_message(request.meaning.answer(outcome, is_deadlock=is_deadlock))
         elif tag != b"COMMIT\0":
             # A Query may have several statements, and the last one gives the outcome. A COMMIT is passed over, so that
             # the answer to `BEGIN; UPDATE ...; COMMIT` counts as empty if the UPDATE changed no row.
             self._simple_query_outcome = outcome
+            self._is_simple_query_deadlocked = is_deadlock
 
     def _on_ready(self, status: bytes) -> Meaning | None:
         """Take a ReadyForQuery, and return the meaning of the answer that it ends, if any."""
@@ -180,8 +184,10 @@ class PostgreSqlParser:
             self._unanswered.popleft()  # After an error, the server skips everything up to the Sync.
         answer = None
         if self._unanswered:
-            answer = self._unanswered.popleft().meaning.answer(self._simple_query_outcome)
+            request = self._unanswered.popleft().meaning
+            answer = request.answer(self._simple_query_outcome, is_deadlock=self._is_simple_query_deadlocked)
         self._simple_query_outcome = AnswerKind.OK
+        self._is_simple_query_deadlocked = False
         # The client may have sent further requests, which the tracker has seen and this status does not reflect.
         if not self._unanswered:
             self._transactions.set_status(is_open=status != STATUS_IDLE)

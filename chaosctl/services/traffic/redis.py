@@ -4,7 +4,8 @@ A command's label is its verb and its first key, with `*` for the parts that var
 Replies come in the order of the commands, except for *pushes*, which the server sends unasked to a subscriber.
 
 Everything from MULTI to EXEC is one message, because nothing happens before the EXEC. A script is named after its
-SHA-1, so it keeps its label when a client changes from EVAL to EVALSHA.
+SHA-1, so it keeps its label when a client changes from EVAL to EVALSHA. One script may do several things,
+such as fetch a job and acknowledge it, so its label also has the number of its arguments: `script e0e1f9(2) jobs`.
 """
 
 from __future__ import annotations
@@ -16,8 +17,16 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import NamedTuple
 
-from chaosctl.services.traffic.labels import AnswerKind, LabelList, Meaning, mask_name
+from chaosctl.services.traffic.labels import (
+    MAX_MASKED_BYTES,
+    MAX_NAME_LENGTH,
+    AnswerKind,
+    LabelList,
+    Meaning,
+    mask_name,
+)
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
+from chaosctl.support.masking import mask_bytes
 
 _SUBSCRIPTION = Meaning()
 """Marks an unanswered SUBSCRIBE or the like. It gets a confirmation per channel, and only the first answers it."""
@@ -40,7 +49,7 @@ class RedisParser:
             command = yield from _read_command(stream)
             meaning = None
             if command.words:
-                meaning = self._on_command(command.verb, command.words[1:])
+                meaning = self._on_command(command)
                 self._unanswered.append(meaning)
                 check_table_size(self._unanswered, "unanswered requests")
             if self._transaction is None:
@@ -51,8 +60,9 @@ class RedisParser:
             reply = yield from _read_value(stream)
             stream.end_message(self._on_reply(reply))
 
-    def _on_command(self, verb: str, arguments: list[bytes]) -> Meaning:
+    def _on_command(self, command: Value) -> Meaning:
         """Return the meaning of a command. Inside a transaction it has no label, and only adds to that of the EXEC."""
+        verb, arguments = command.verb, command.words[1:]
         if not _VALID_COMMAND.fullmatch(verb):
             raise Unreadable("unknown protocol")
         if verb in ("MONITOR", "SYNC", "PSYNC") or (verb == "CLIENT" and arguments[0].upper() == b"REPLY"):
@@ -69,17 +79,13 @@ class RedisParser:
         if verb in ("EXEC", "DISCARD"):
             transaction = self._transaction or _Transaction()
             self._transaction = None
-            commits = verb == "EXEC" and transaction.may_write
-            return Meaning(transaction.labels.label_for(verb), next(self._exchanges), commits)
+            return transaction.meaning_of_end(verb, next(self._exchanges))
         if _UNLABELLED_COMMAND.fullmatch(verb):
             return Meaning()
 
-        label = _command_label(verb, arguments)
-        may_write = not _READ_ONLY_COMMAND.fullmatch(verb)
         if self._transaction is None:
-            return Meaning(label, next(self._exchanges), commits=may_write)
-        self._transaction.labels.add(label)
-        self._transaction.may_write |= may_write
+            return _describe_command(command, next(self._exchanges))
+        self._transaction.add(_describe_command(command, exchange=0))
         return Meaning()
 
     def _on_reply(self, reply: Value) -> Meaning | None:
@@ -114,6 +120,21 @@ class _Transaction:
 
     labels: LabelList = field(default_factory=LabelList)
     may_write: bool = False
+    reads: set[str] = field(default_factory=set)
+    writes: set[str] = field(default_factory=set)
+
+    def add(self, command: Meaning) -> None:
+        self.labels.add(command.label)
+        self.may_write |= command.commits
+        if len(self.reads) + len(self.writes) < MAX_WORDS:
+            self.reads |= command.reads
+            self.writes |= command.writes
+
+    def meaning_of_end(self, verb: str, exchange: int) -> Meaning:
+        label = self.labels.label_for(verb)
+        if verb == "DISCARD":
+            return Meaning(label, exchange)
+        return Meaning(label, exchange, self.may_write, reads=frozenset(self.reads), writes=frozenset(self.writes))
 
 
 def _outcome_of(request: Meaning, reply: Value) -> AnswerKind:
@@ -121,8 +142,8 @@ def _outcome_of(request: Meaning, reply: Value) -> AnswerKind:
         return AnswerKind.ERROR
     # A Lua array cannot hold nil. So when the script of a job queue finds no job, it returns an array of zeros. That
     # counts as an empty answer, like the null of a BRPOP that found nothing.
-    is_script_array = reply.type_byte == ARRAY and request.label.startswith("script")
-    if is_script_array and set(reply.words) == {b"0"}:
+    nothing = {b"", b"0"} if reply.type_byte == ARRAY else {b""}
+    if request.label.startswith("script") and nothing.issuperset(reply.words):
         return AnswerKind.EMPTY
     return AnswerKind.OK if reply.words else AnswerKind.EMPTY
 
@@ -142,38 +163,72 @@ _READ_ONLY_COMMAND = re.compile(
 SCRIPT_HASH_DIGITS = 6
 
 
-def _command_label(verb: str, arguments: list[bytes]) -> str:
-    """Return the verb and the masked first key of a command, such as `GET user:*`."""
-    keys = arguments[:1]
-    if verb.startswith(("EVAL", "FCALL")):
-        script, key_count, *rest = arguments
-        verb = f"script {_script_name(verb, script)}"
-        keys = rest[:1] if int(key_count) else []
-    elif verb in ("BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX"):
+_SCRIPT_VERBS = ("EVAL", "FCALL")  # Also with a suffix, as in EVALSHA_RO.
+
+_KEYS_BY_COMMAND = {
+    verb: keys
+    for verbs, keys in (
+        ("DEL UNLINK EXISTS TOUCH MGET WATCH PFCOUNT PFMERGE RENAME RENAMENX RPOPLPUSH", slice(None)),
+        ("SDIFF SINTER SUNION SDIFFSTORE SINTERSTORE SUNIONSTORE", slice(None)),
+        ("LMOVE BLMOVE BRPOPLPUSH SMOVE COPY ZRANGESTORE", slice(2)),
+        ("MSET MSETNX", slice(None, None, 2)),
+        ("XGROUP XINFO", slice(1, 2)),  # After a subcommand.
+    )
+    for verb in verbs.split()
+}
+_KEY_COUNT_INDEX_BY_COMMAND = {"LMPOP": 0, "ZMPOP": 0, "BLMPOP": 1, "BZMPOP": 1}
+_KEYLESS_COMMAND = re.compile(r"S?PUBLISH|PUBSUB|SCAN|KEYS|WAIT|FLUSH.*")
+"""The first argument of these is in their label, but is no key."""
+
+
+def _describe_command(command: Value, exchange: int) -> Meaning:
+    """Label a command with its verb and its masked first key, such as `GET user:*`."""
+    verb, arguments = command.verb, command.words[1:]
+    keys = [mask_name(key) for key in _keys_of(verb, arguments)]
+    name = verb
+    is_script = verb.startswith(_SCRIPT_VERBS)
+    if is_script:
+        argument_count = command.length - 3 - int(arguments[1])  # After the verb, the script and the number of keys.
+        name = f"script {_script_name(verb, arguments[0])}({argument_count})"
+    may_write = not _READ_ONLY_COMMAND.fullmatch(verb)
+    touched = frozenset(() if _KEYLESS_COMMAND.fullmatch(verb) else keys)
+    return Meaning(
+        f"{name} {keys[0]}" if keys else name,
+        exchange,
+        commits=may_write,
+        reads=touched if is_script or not may_write else frozenset(),
+        writes=touched if may_write else frozenset(),
+    )
+
+
+def _keys_of(verb: str, arguments: list[bytes]) -> list[bytes]:
+    count_index = 1 if verb.startswith(_SCRIPT_VERBS) else _KEY_COUNT_INDEX_BY_COMMAND.get(verb)
+    if count_index is not None:
+        return arguments[count_index + 1 :][: int(arguments[count_index])]
+    if verb in ("BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX"):
         # The last argument is the timeout. Workers change the order of their queues to be fair to each, so we sort the
         # keys. Otherwise the same poll would get different labels.
-        keys = sorted(arguments[:-1])
-    elif verb in ("LMPOP", "ZMPOP", "XGROUP", "XINFO"):
-        keys = arguments[1:]  # After the number of keys, or a subcommand.
-    elif verb in ("BLMPOP", "BZMPOP"):
-        keys = arguments[2:]  # After the timeout and the number of keys.
-    elif verb in ("XREAD", "XREADGROUP"):
-        streams_index = [word.upper() for word in arguments].index(b"STREAMS")
-        keys = arguments[streams_index + 1 :]
-    return f"{verb} {mask_name(keys[0])}" if keys else verb
+        return sorted(arguments[:-1])
+    if verb in ("XREAD", "XREADGROUP"):
+        keys_and_ids = arguments[[word.upper() for word in arguments].index(b"STREAMS") + 1 :]
+        return keys_and_ids[: len(keys_and_ids) // 2]
+    return arguments[_KEYS_BY_COMMAND.get(verb, slice(1))]
 
 
 def _script_name(verb: str, script: bytes) -> str:
-    if verb.startswith("FCALL"):
-        return mask_name(script)
+    if verb.startswith("FCALL"):  # The name of a function is no value, so `step1` must differ from `step2`.
+        return re.sub(rb"\W+", b"*", mask_bytes(script, replacement=b"*"))[:MAX_NAME_LENGTH].decode()
     if verb.startswith("EVALSHA"):
         digits = int(script[:SCRIPT_HASH_DIGITS], 16)  # Raises unless it is a hash, so no other text reaches the label.
         return f"{digits:0{SCRIPT_HASH_DIGITS}x}"
     return hashlib.sha1(script, usedforsecurity=False).hexdigest()[:SCRIPT_HASH_DIGITS]
 
 
-MAX_WORDS = 16
-"""Enough to reach the key of any command."""
+MAX_WORDS = 128
+"""Enough for the keys of any usual command."""
+
+MAX_WHOLE_WORDS = 2
+"""A command and its script. Later words matter only as keys, so their start is enough."""
 
 # The first byte of a value says its type. Each of these has the bytes of one or more types.
 ARRAY = b"*"
@@ -191,6 +246,8 @@ class Value(NamedTuple):
 
     type_byte: bytes
     words: list[bytes]
+    length: int
+    """How many words it had in all."""
 
     @property
     def verb(self) -> str:
@@ -203,13 +260,15 @@ def _read_command(stream: ByteStream) -> Parsing[Value]:
     if first_byte == ARRAY:
         return (yield from _read_value(stream))
     line = yield from stream.read_line()
-    return Value(ARRAY, line.split())
+    words = line.split()
+    return Value(ARRAY, words, len(words))
 
 
 def _read_value(stream: ByteStream) -> Parsing[Value]:
     """Read a value with all that is nested in it."""
     outer_type_byte = yield from stream.peek()
-    words = []
+    words: list[bytes] = []
+    dropped_count = 0
     # An array adds its items to this count. Recursion would overflow the stack on a deeply nested value.
     unread_values = 1
     while unread_values:
@@ -224,11 +283,13 @@ def _read_value(stream: ByteStream) -> Parsing[Value]:
         elif type_byte in SIZED_STRINGS:
             if text != b"-1":
                 string = yield from stream.read(int(text))
-                words.append(string)
+                words.append(string if len(words) < MAX_WHOLE_WORDS else string[:MAX_MASKED_BYTES])
                 yield from stream.read(2)  # The CRLF.
         elif type_byte in ONE_LINE_VALUES:
             words.append(text)
         elif type_byte != NULL:
             raise Unreadable("unknown protocol")
-        del words[MAX_WORDS:]
-    return Value(outer_type_byte, words)
+        if len(words) > MAX_WORDS:
+            words.pop()
+            dropped_count += 1
+    return Value(outer_type_byte, words, len(words) + dropped_count)

@@ -9,6 +9,7 @@ upper case. If in doubt, a statement counts as one that may write.
 
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from functools import lru_cache
 from itertools import chain, pairwise
 from typing import NamedTuple
@@ -55,6 +56,9 @@ class Statement(NamedTuple):
 
     label: str
     may_write: bool = False
+    reads: frozenset[str] = frozenset()
+    writes: frozenset[str] = frozenset()
+    locks: bool = False
 
 
 UNKNOWN_STATEMENT = Statement("SQL", may_write=True)
@@ -94,8 +98,19 @@ _UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLO
 
 
 def _describe_statement(tokens: list[str]) -> Statement:
-    """Return the label of one statement, and whether it may write."""
     words = [token.upper() for token in tokens]
+    statement = _describe_label_and_writes(tokens, words)
+    if not statement.label:
+        return statement
+    text = " ".join(words)
+    own_names = _COMMON_TABLE_NAME.findall(text) if "WITH" in words else ()
+    reads = frozenset(
+        _clean_name(tokens[index]).lower() for index in _table_indexes(words) if words[index] not in own_names
+    )
+    return statement._replace(reads=reads, locks=bool(_LOCK.search(text)))
+
+
+def _describe_label_and_writes(tokens: list[str], words: list[str]) -> Statement:
     first_word = words[0] if words else ""
     verb = _VERB_SYNONYMS.get(first_word, first_word)
     if verb == "WITH":
@@ -103,7 +118,7 @@ def _describe_statement(tokens: list[str]) -> Statement:
     if verb in ("SELECT", "DECLARE", "("):
         return _describe_select(tokens, words)
     if verb in _WRITE_VERBS_WITH_TARGET:
-        return Statement(_write_label(tokens, 0), may_write=True)
+        return _describe_writes(tokens, [0])
     if verb == "ROLLBACK" and "TO" in words:
         return Statement("ROLLBACK TO SAVEPOINT")
     if words[:2] in (["PREPARE", "TRANSACTION"], ["COMMIT", "PREPARED"]):
@@ -129,14 +144,12 @@ def _describe_with(tokens: list[str], words: list[str]) -> Statement:
     counts only directly after a bracket, which rules out FOR UPDATE and DO UPDATE. It does not count before an opening
     bracket, where it is a function such as `replace(...)`.
     """
-    writes = LabelList()
+    verb_indexes = []
     for index in range(1, len(words) - 1):
         is_function = words[index + 1] == "("
         if words[index] in _ROW_WRITE_VERBS and words[index - 1] in ("(", ")") and not is_function:
-            writes.add(_write_label(tokens, index))
-    if not writes.labels:
-        return _describe_select(tokens, words)
-    return Statement(", ".join(writes.labels), may_write=True)
+            verb_indexes.append(index)
+    return _describe_writes(tokens, verb_indexes) if verb_indexes else _describe_select(tokens, words)
 
 
 _RESERVED_WORDS = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())  # No table or function.
@@ -166,7 +179,7 @@ def _describe_select(tokens: list[str], words: list[str]) -> Statement:
             is_locking = any(word == "FOR" and after in _LOCK_STRENGTHS for word, after in pairwise(words))
             return Statement(f"SELECT {name} FOR UPDATE" if is_locking else f"SELECT {name}")
         if not _READ_ONLY_FUNCTION.fullmatch(name):
-            return Statement(f"SELECT {name}()", may_write=True)
+            return Statement(f"SELECT {name}()", may_write=True, writes=frozenset([f"{name.lower()}()"]))
         fallback_label = fallback_label or f"SELECT {name}()"
     return Statement(fallback_label)
 
@@ -181,10 +194,66 @@ def _source_indexes(words: list[str]) -> Iterator[int]:
             has_select_by_depth.pop()
         elif word == "SELECT":
             has_select_by_depth[-1] = True
-        elif word == "FROM" and has_select_by_depth[-1]:
-            is_comparison = words[index - 1] == "DISTINCT" and words[index - 2] in ("IS", "NOT")
-            if not is_comparison:
-                yield index + 1
+        elif word == "FROM" and has_select_by_depth[-1] and not _is_comparison(words, index):
+            yield index + 1
+
+
+def _is_comparison(words: list[str], from_index: int) -> bool:
+    return words[from_index - 1] == "DISTINCT" and words[from_index - 2] in ("IS", "NOT")
+
+
+# These two search the words of a statement, joined by spaces.
+_COMMON_TABLE_NAME = re.compile(r"(?:WITH|RECURSIVE|,) (\S+) (?:\( [^()]*\) )?AS (?:NOT )?(?:MATERIALIZED )?\(")
+_LOCK = re.compile(
+    r"^LOCK | FOR (?:NO KEY |KEY )?(?:UPDATE|SHARE)\b| LOCK IN SHARE MODE"
+    r"|[ .](?:GET_LOCK|PG_(?:TRY_)?ADVISORY_(?:XACT_)?LOCK(?:_SHARED)?) \("
+)
+
+_WORDS_AFTER_TABLES = frozenset(
+    "WHERE GROUP ORDER HAVING LIMIT WINDOW FOR SET RETURNING VALUES WITH THEN INTO CONFLICT DUPLICATE".split()
+)
+
+
+@dataclass
+class _Level:
+    """The statement, or an open bracket in it."""
+
+    lists_tables: bool = False
+    """Whether a comma is followed by a table."""
+    is_query: bool = False
+    """Whether a FROM is followed by a table, unlike that of `EXTRACT(x FROM y)`."""
+
+    def precedes_table(self, words: list[str], index: int) -> bool:
+        """Follow the clauses through a word, and return whether a table that is read may come next."""
+        word = words[index]
+        if word in ("SELECT", "UPDATE", "DELETE", "MERGE"):
+            self.is_query = True
+            self.lists_tables = word != "SELECT" and index == 0  # As in `UPDATE a, b` and `MERGE INTO a USING b`.
+        elif word == "JOIN" or (word == "FROM" and self.is_query and not _is_comparison(words, index)):
+            self.lists_tables = True
+            return words[index - 1] != "DELETE"
+        elif word in _WORDS_AFTER_TABLES and words[index - 1] != "MERGE":
+            self.lists_tables = False
+        is_using_table = word == "USING" and words[index + 1 : index + 2] != ["("]  # Not the columns of a join.
+        return self.lists_tables and (word in (",", "STRAIGHT_JOIN") or is_using_table)
+
+
+def _table_indexes(words: list[str]) -> Iterator[int]:
+    """Yield the index of each table that a statement reads, at any depth."""
+    levels = [_Level()]
+    is_table_next = False
+    for index, word in enumerate(words):
+        if word == "(":
+            levels.append(_Level(lists_tables=is_table_next))  # As in `FROM (a, b)`.
+        elif word == ")":
+            if len(levels) > 1:
+                levels.pop()
+            is_table_next = False
+        elif word not in ("ONLY", "LATERAL"):
+            is_function = words[index + 1 : index + 2] == ["("]
+            if is_table_next and not is_function and word not in _RESERVED_WORDS and word != "WITH":
+                yield index
+            is_table_next = levels[-1].precedes_table(words, index)
 
 
 def _function_indexes(words: list[str]) -> Iterator[int]:
@@ -201,11 +270,18 @@ MAX_TOKENS_TO_TABLE = 6
 _GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
 
 
-def _write_label(tokens: list[str], index: int) -> str:
-    """Return the verb at `index` with its table, such as "DELETE orders"."""
-    verb, *rest = tokens[index : index + MAX_TOKENS_TO_TABLE]
-    table = next((token for token in rest if token.upper() not in _WORDS_BEFORE_TABLE), "")
-    return f"{verb.upper()} {_clean_name(table)}".rstrip()
+def _describe_writes(tokens: list[str], verb_indexes: list[int]) -> Statement:
+    """Name a statement after each of these verbs with its table, such as "DELETE orders"."""
+    labels = LabelList()
+    tables = set()
+    for index in verb_indexes:
+        verb = tokens[index].upper()
+        rest = tokens[index + 1 : index + MAX_TOKENS_TO_TABLE]
+        name = _clean_name(next((token for token in rest if token.upper() not in _WORDS_BEFORE_TABLE), ""))
+        labels.add(f"{verb} {name}".rstrip())
+        if name and verb != "NOTIFY":
+            tables.add(name.lower() + ("()" if verb == "CALL" else ""))
+    return Statement(", ".join(labels.labels), may_write=True, writes=frozenset(tables))
 
 
 def _clean_name(token: str) -> str:
@@ -242,12 +318,18 @@ class TransactionTracker:
             # All requests of a transaction share one number, which links a COMMIT to the request IDs in its writes.
             self._transaction_number += 1
         request_labels = LabelList()
-        commits = False
+        commits = locks = False
+        reads: frozenset[str] = frozenset()
+        writes: frozenset[str] = frozenset()
         for statement in statements:
             meaning = self._execute_one(statement)
             request_labels.add(meaning.label)
             commits |= meaning.commits
-        return Meaning("; ".join(request_labels.labels), self._transaction_number, commits)
+            reads |= statement.reads
+            writes |= statement.writes
+            locks |= statement.locks
+        label = "; ".join(request_labels.labels)
+        return Meaning(label, self._transaction_number, commits, reads=reads, writes=writes, locks=locks)
 
     def set_status(self, *, is_open: bool) -> None:
         """Note whether a transaction is open after all requests so far."""

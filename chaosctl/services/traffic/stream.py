@@ -53,6 +53,8 @@ class ByteStream:
         self.ids = ids
         self.frames: list[Frame] = []
         """The frames that end in the latest chunk."""
+        self.unfinished_start: int | None = None
+        """Where a message begins in the latest chunk that is to be forwarded only with its rest."""
         self._chunk = b""
         self._position = 0  # The next unread byte of the chunk.
         self._message_start = 0  # Where the current message begins in the chunk.
@@ -62,11 +64,12 @@ class ByteStream:
     def feed(self, chunk: bytes) -> None:
         """Run the parser until it has read the whole chunk. Raises what the parser raises."""
         self.frames = []
+        self.unfinished_start = None
         self._chunk = chunk
         self._position = self._message_start = 0
         next(self._generator)
         # The rest of the chunk belongs to a message that has not ended. Keep it, to search it for IDs when it does.
-        _append_bounded(self._message_head, chunk[self._message_start :])
+        append_bounded(self._message_head, chunk[self._message_start :])
 
     # What parsers call
 
@@ -83,7 +86,7 @@ class ByteStream:
         buffer = bytearray()
         while True:
             piece = self._take(size)
-            _append_bounded(buffer, piece)
+            append_bounded(buffer, piece)
             size -= len(piece)
             if not size:
                 return bytes(buffer)
@@ -93,9 +96,9 @@ class ByteStream:
         """Read a line with its end, and return the first `MAX_KEPT_BYTES` of it."""
         buffer = bytearray()
         while (end := self._chunk.find(b"\n", self._position)) < 0:
-            _append_bounded(buffer, self._take(len(self._chunk)))
+            append_bounded(buffer, self._take(len(self._chunk)))
             yield
-        _append_bounded(buffer, self._take(end + 1 - self._position))
+        append_bounded(buffer, self._take(end + 1 - self._position))
         return bytes(buffer)
 
     def read_some(self) -> Parsing[bytes]:
@@ -107,13 +110,17 @@ class ByteStream:
         """Put back the end of what `read_some` just returned."""
         self._position -= size
 
+    def keep_together(self) -> None:
+        """Note that the receiver may act on the current message before it ends, and so before a fault can hit it."""
+        self.unfinished_start = self._message_start
+
     def end_message(self, meaning: Meaning | None = None, ids: frozenset[str] | None = None) -> None:
         """Treat all that was read since the last call as one message. It gets a frame if it has a label.
 
         The message is searched for IDs, unless the parser gives them.
         """
         if meaning and meaning.label:
-            _append_bounded(self._message_head, self._chunk[self._message_start : self._position])
+            append_bounded(self._message_head, self._chunk[self._message_start : self._position])
             frame = Frame(
                 start=self._message_start,
                 end=self._position,
@@ -121,11 +128,18 @@ class ByteStream:
                 is_answer=meaning.is_answer,
                 commits=meaning.commits,
                 idempotency_key=meaning.idempotency_key,
+                body=meaning.body,
+                is_refusable=meaning.is_refusable,
+                is_deadlock=meaning.is_deadlock,
+                reads=meaning.reads,
+                writes=meaning.writes,
+                locks=meaning.locks,
                 exchange=meaning.exchange,
                 ids=self.ids.find(bytes(self._message_head)) if ids is None else ids,
             )
             self.frames.append(frame)
         self._message_head.clear()
+        self.unfinished_start = None
         self._message_start = self._position
 
     def _take(self, limit: int) -> bytes:
@@ -155,5 +169,6 @@ def check_table_size(table: Sized, entry_noun: str) -> None:
         raise Unreadable(f"more than {MAX_TABLE_ENTRIES:,} {entry_noun}")
 
 
-def _append_bounded(buffer: bytearray, piece: bytes) -> None:
+def append_bounded(buffer: bytearray, piece: bytes) -> None:
+    """Append as much as fits into `MAX_KEPT_BYTES`."""
     buffer += piece[: MAX_KEPT_BYTES - len(buffer)]

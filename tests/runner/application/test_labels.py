@@ -72,9 +72,9 @@ class Hit(NamedTuple):
 class Run:
     """A finished run of EXPERIMENT with these faults. `rows` is its message log, and `sent` the first rows by ID."""
 
-    def __init__(self, folder, faults, *overrides):
+    def __init__(self, folder, faults, *overrides, experiment=EXPERIMENT):
         file = folder / "labels.toml"
-        file.write_text(faults + EXPERIMENT)
+        file.write_text(faults + experiment)
         result = run_one(load_plan(file, seed=1, overrides=overrides, simulate=False), folder, simulate=False)
         self.folder = folder
         self.recording = result.recording

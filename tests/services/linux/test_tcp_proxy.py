@@ -294,7 +294,9 @@ class ByteLabeller:
     """A labeller for which each byte is a message, with its value as its id."""
 
     def open(self, *_ends):
-        return SimpleNamespace(read=self.read, delivered=lambda _message: None, close=lambda: None)
+        return SimpleNamespace(
+            read=self.read, unfinished_start=lambda: None, delivered=lambda _message: None, close=lambda: None
+        )
 
     def read(self, data, **_direction):
         for start, byte in enumerate(data):

@@ -5,6 +5,8 @@ labels, `!` marks a frame that commits, and `#` a frame that carries the followe
 """
 
 import base64
+import hashlib
+import json
 import tracemalloc
 from typing import NamedTuple
 from uuid import UUID
@@ -46,9 +48,9 @@ REDIS_LABELS = [
     "EXEC (LPUSH jobs, SET order:*)!#",
     "answer to BRPOP jobs!#",
     "empty answer to BRPOP jobs!",
-    "error answer to script e0e1f9 lock:*",
-    "answer to script e0e1f9 lock:*!",  # By EVALSHA.
-    "answer to script e0e1f9 lock:*!",  # By EVAL.
+    "error answer to script e0e1f9(0) lock:*",
+    "answer to script e0e1f9(0) lock:*!",  # By EVALSHA.
+    "answer to script e0e1f9(0) lock:*!",  # By EVAL.
     "empty answer to HGETALL nope",
     "message news#",
     "answer to GET order:*",
@@ -88,6 +90,7 @@ EXPECTED_LABELS = {
         "deliver orders#",
         "commit (reject orders)!",
     ],
+    "smtp-by-hand": ["SMTP message!#", "answer to SMTP message!", "SMTP message!", "error answer to SMTP message"],
     "http-by-hand": [
         "POST /orders/*/pay!#",
         "answer to POST /orders/*/pay!",
@@ -191,6 +194,105 @@ def test_sql_is_labelled_without_values(query: str, label: str | None) -> None:
     assert marked_labels(frames) == ([label] if label else [])
 
 
+@pytest.mark.parametrize(
+    ("query", "reads", "writes", "locks"),
+    [
+        (
+            'SELECT a, b FROM shop."Orders" o, items JOIN users u USING (x, y), tags ORDER BY a, b',
+            "orders items users tags",
+            "",
+            False,
+        ),
+        (
+            "SELECT (SELECT max(n) FROM a), extract(day FROM at) FROM (b JOIN c ON f(x, y)), (SELECT p, q FROM d) e",
+            "a b c d",
+            "",
+            False,
+        ),
+        ("SELECT * FROM a, LATERAL unnest(x) WHERE y IS DISTINCT FROM z UNION SELECT p, q FROM b", "a b", "", False),
+        (
+            "WITH x (p, q) AS (UPDATE a SET n = 1, m = 2 RETURNING p, q), y AS (SELECT 1 FROM b) SELECT * FROM x, y",
+            "b",
+            "a",
+            False,
+        ),
+        ("INSERT INTO a (p, q) SELECT p, q FROM b ON CONFLICT (p) DO UPDATE SET p = 1, q = 2", "b", "a", False),
+        ("UPDATE a SET p = 1, q = 2 FROM b WHERE id IN (SELECT id FROM c FOR UPDATE SKIP LOCKED)", "b c", "a", True),
+        ("DELETE FROM a USING b, c RETURNING p, q", "b c", "a", False),
+        ("MERGE INTO a USING b ON x WHEN MATCHED THEN UPDATE SET p = 1, q = 2", "b", "a", False),
+        ("BEGIN; SELECT 1 FROM a FOR KEY SHARE; DELETE FROM b; COMMIT", "a", "b", True),
+        ("SELECT * FROM a LOCK IN SHARE MODE", "a", "", True),
+        ("SELECT pg_catalog.pg_try_advisory_xact_lock(1)", "", "", True),
+        ("SELECT pg_advisory_unlock(1), 'FOR UPDATE'", "", "", False),
+        ("SELECT GET_LOCK('a', 1)", "", "", True),
+        ("LOCK TABLE a", "", "", True),
+        ("SELECT * FROM fetch_job(1)", "", "fetch_job()", False),
+    ],
+)
+def test_sql_says_what_it_reads_writes_and_locks(query: str, reads: str, writes: str, *, locks: bool) -> None:
+    message = wire.postgresql_message(b"Q", query.encode() + b"\0")
+    (frame,) = decode("postgresql", [client_sends(wire.POSTGRESQL_STARTUP + message)])
+    assert (frame.reads, frame.writes, frame.locks) == (set(reads.split()), set(writes.split()), locks)
+    assert frame.commits == bool(writes)
+
+
+@pytest.mark.parametrize(
+    ("commands", "label", "reads", "writes"),
+    [
+        ("MGET user:1 cart:2", "MGET user:*", "user:* cart:*", ""),
+        ("MSET a b c d", "MSET a", "", "a c"),
+        ("BLMOVE a b LEFT RIGHT 0", "BLMOVE a", "", "a b"),
+        ("XREAD COUNT 1 STREAMS a b 0 0", "XREAD a", "a b", ""),
+        ("PUBLISH news a", "PUBLISH news", "", ""),
+        ("MULTI\nGET a\nINCR b\nEXEC", "EXEC (GET a, INCR b)", "a", "b"),
+        ("MULTI\nINCR b\nDISCARD", "DISCARD (INCR b)", "", ""),
+        ("FCALL step1 2 a b c", "script step1(1) a", "a b", "a b"),
+        ("FCALL_RO step2 1 a", "script step2(0) a", "a", ""),
+    ],
+)
+def test_a_redis_command_says_which_keys_it_touches(commands: str, label: str, reads: str, writes: str) -> None:
+    (frame,) = decode("redis", [client_sends(f"{commands}\n".encode())])
+    assert (frame.label, frame.reads, frame.writes) == (label, set(reads.split()), set(writes.split()))
+
+
+@pytest.mark.parametrize("nothing", [b"$-1", b"_", b"*0", b"$0\r\n"])
+def test_calls_of_one_script_differ_by_the_number_of_their_arguments(nothing: bytes) -> None:
+    script = b"return " + b" " * 2000
+    digest = hashlib.sha1(script, usedforsecurity=False).hexdigest()
+    calls = [[b"EVAL", script, b"1", b"jobs"], [b"EVALSHA", digest.encode(), b"1", b"jobs", *[b"x"] * 200]]
+    data = b"".join(
+        b"*%d\r\n" % len(call) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in call) for call in calls
+    )
+    frames = decode("redis", [client_sends(data), server_sends(nothing + b"\r\n:1\r\n")])
+    assert [frame.label for frame in frames[2:]] == [
+        f"empty answer to script {digest[:6]}(0) jobs",
+        f"answer to script {digest[:6]}(200) jobs",
+    ]
+
+
+def test_a_mail_has_its_accepted_recipients_and_its_decoded_text() -> None:
+    first, _, second, _ = decode("smtp", load_recording("smtp-by-hand"))
+    assert json.loads(first.body) == {
+        "to": [f"{REQUEST_ID}@example.org"],
+        "subject": "Grüße",
+        "text": "QUIT\n.5 €\n<p>5</p>",
+    }
+    assert json.loads(second.body) == {"to": ["ann@example.org"], "subject": "a", "text": "b"}
+
+
+@pytest.mark.parametrize(
+    ("rest", "body"),
+    [
+        (b"Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n", b"abc"),
+        (b"Content-Length: 70000\r\n\r\n" + b"a" * 70_000, b"a" * 65_536),
+    ],
+    ids=["chunked", "long"],
+)
+def test_a_request_has_the_start_of_its_body(rest: bytes, body: bytes) -> None:
+    (frame,) = decode("http", [client_sends(b"POST / HTTP/1.1\r\nHost: a\r\n" + rest)])
+    assert frame.body == body
+
+
 def test_mariadb_has_its_own_quotes() -> None:
     query = wire.MARIADB_QUERY + rb"""SELECT "from secret", '\' from secret' FROM `app`.`orders`"""
     greeting, login, login_ok, *_ = load_recording("mariadb-pymysql")
@@ -277,6 +379,13 @@ def test_a_short_id_counts_only_as_a_whole_word() -> None:
         ),
         pytest.param("http", [client_sends(b"PRI * HTTP/2.0\r\n")], "HTTP/2", id="http-2"),
         pytest.param("http", [server_sends(b"INFO {}\r\n")], "unknown protocol", id="nats"),
+        pytest.param("http", [server_sends(b"220 ftp\r\n"), client_sends(b"USER a\r\n")], "unknown protocol", id="ftp"),
+        pytest.param(
+            "smtp",
+            [server_sends(b"220 a\r\n"), client_sends(b"EHLO b\r\nSTARTTLS\r\n"), server_sends(b"250 a\r\n220 go\r\n")],
+            "TLS",
+            id="starttls",
+        ),
     ],
 )
 def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -> None:
@@ -286,7 +395,7 @@ def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -
 def test_an_unknown_protocol_is_cut_by_its_turns() -> None:
     decoder = Decoder(None, FOLLOWED_IDS)
     traffic = [
-        server_sends(b"220 mail\r\n"),
+        server_sends(b"+OK mail\r\n"),
         client_sends(f"MAIL {REQUEST_ID}\r\n".encode()),
         client_sends(b"DATA\r\n"),
         server_sends(b"250-"),

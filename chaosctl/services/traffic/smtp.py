@@ -1,0 +1,144 @@
+"""Labels for SMTP (RFC 5321). Only the mail itself is a message: no command before it changes anything.
+
+    the client sends                    the server sends      label
+    EHLO, MAIL FROM, RCPT TO, DATA      250, 250, 250, 354    none
+    the content, up to the final dot                          SMTP message
+                                        250                   answer to SMTP message
+
+Each command gets one reply, in order. A client may also send the content in pieces, with BDAT (RFC 3030).
+"""
+
+import email
+import email.policy
+import json
+from collections import deque
+from itertools import count
+from typing import NamedTuple
+
+from chaosctl.faults.network.labelled import SMTP_MESSAGE, smtp_code
+from chaosctl.services.traffic.labels import MAX_BODY_BYTES, AnswerKind, Meaning
+from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, append_bounded, check_table_size
+
+GREETING = b"220"
+START_CONTENT = b"354"
+ERROR_CLASSES = (b"4", b"5")
+HELLO_COMMANDS = (b"EHLO", b"HELO")
+
+MAX_ADDRESS_BYTES = 256
+
+
+class Command(NamedTuple):
+    """What awaits a reply."""
+
+    verb: bytes = b""
+    recipient: str = ""
+    meaning: Meaning = Meaning()
+
+
+class SmtpParser:
+    """The parser of one connection."""
+
+    def __init__(self) -> None:
+        self._unanswered: deque[Command] = deque()
+        self._exchanges = count(1)
+        self._recipients: set[str] = set()
+        self._content = bytearray()
+        self._is_content_next = False
+
+    def read_client(self, stream: ByteStream) -> Parsing[None]:
+        hello = yield from stream.read_line()
+        if not hello.upper().startswith(HELLO_COMMANDS):  # An FTP server greets with 220 too.
+            raise Unreadable("unknown protocol")
+        self._end_command(stream, Command())
+        while True:
+            yield from stream.peek()  # A client sends nothing after DATA until the reply says whether it may.
+            if self._is_content_next:
+                yield from self._read_content(stream)
+            else:
+                yield from self._read_command(stream)
+
+    def read_server(self, stream: ByteStream) -> Parsing[None]:
+        if (yield from stream.read(len(GREETING))) != GREETING:
+            raise Unreadable("unknown protocol")
+        yield from _read_rest_of_reply(stream)
+        stream.end_message()
+        while True:
+            code = yield from stream.read(len(GREETING))
+            yield from _read_rest_of_reply(stream)
+            command = self._unanswered.popleft() if self._unanswered else Command()  # 421 may come unasked.
+            is_error = code.startswith(ERROR_CLASSES)
+            if is_error:
+                self._recipients.discard(command.recipient)
+            elif command.verb == b"STARTTLS":
+                raise Unreadable("TLS")
+            self._is_content_next = code == START_CONTENT
+            stream.end_message(command.meaning.answer(AnswerKind.ERROR if is_error else AnswerKind.OK))
+
+    def refusal(self, exchange: int, status: int) -> bytes | None:
+        """Return the reply that refuses a mail, or None while the server owes an earlier one."""
+        if self._unanswered and self._unanswered[0].meaning.exchange != exchange:
+            return None
+        return b"%d Refused by chaosctl\r\n" % smtp_code(status)
+
+    def _read_command(self, stream: ByteStream) -> Parsing[None]:
+        line = yield from stream.read_line()
+        verb, *arguments = line.upper().split() or [b""]
+        recipient = ""
+        if verb == b"MAIL":
+            self._recipients.clear()
+            self._content.clear()
+        elif verb == b"RCPT":
+            address = line.partition(b":")[2].strip().removeprefix(b"<").partition(b">")[0]
+            recipient = address[:MAX_ADDRESS_BYTES].decode(errors="replace")
+            self._recipients.add(recipient)
+            check_table_size(self._recipients, "recipients")
+        elif verb == b"BDAT":
+            append_bounded(self._content, (yield from stream.read(int(arguments[0]))))
+            if b"LAST" in arguments:
+                self._end_mail(stream)
+                return
+        self._end_command(stream, Command(verb if verb == b"STARTTLS" else b"", recipient))
+
+    def _read_content(self, stream: ByteStream) -> Parsing[None]:
+        while (line := (yield from stream.read_line())) != b".\r\n":
+            append_bounded(self._content, line.removeprefix(b"."))  # The client doubles a dot at the start of a line.
+        self._is_content_next = False
+        self._end_mail(stream)
+
+    def _end_mail(self, stream: ByteStream) -> None:
+        content = bytes(self._content)
+        self._content.clear()
+        body = _describe_mail(sorted(self._recipients), content)
+        exchange = next(self._exchanges)
+        self._await_reply(Command(meaning=Meaning(SMTP_MESSAGE, exchange, commits=True)))
+        # The ID of a request may be only in an address, or be split by the encoding of the text.
+        ids = stream.ids.find(content) | stream.ids.find(body)
+        stream.end_message(Meaning(SMTP_MESSAGE, exchange, commits=True, body=body, is_refusable=True), ids)
+
+    def _end_command(self, stream: ByteStream, command: Command) -> None:
+        self._await_reply(command)
+        stream.end_message()
+
+    def _await_reply(self, command: Command) -> None:
+        self._unanswered.append(command)
+        check_table_size(self._unanswered, "unanswered requests")
+
+
+def _read_rest_of_reply(stream: ByteStream) -> Parsing[None]:
+    """Read what follows the code of a reply. A hyphen after a code announces another line."""
+    line = yield from stream.read_line()
+    while line.startswith(b"-"):
+        line = (yield from stream.read_line())[len(GREETING) :]
+
+
+def _describe_mail(recipients: list[str], content: bytes) -> bytes:
+    """Return JSON with what a reader sees. It has nothing that differs when a program builds the same mail again."""
+    try:
+        mail = email.message_from_bytes(content, policy=email.policy.default)
+        subject = str(mail.get("Subject", ""))
+        text = "\n".join(part.get_content() for part in mail.walk() if part.get_content_maintype() == "text")
+    except Exception:
+        subject = ""
+        text = content.partition(b"\r\n\r\n")[2].decode(errors="replace")
+    fields = {"to": recipients, "subject": subject, "text": text.replace("\r\n", "\n")[:MAX_BODY_BYTES]}
+    return json.dumps(fields, ensure_ascii=False).encode(errors="replace")
