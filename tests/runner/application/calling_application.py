@@ -23,7 +23,7 @@ def note(file, line):
 
 def call_bank(order_id):
     """Send two requests without waiting. The body of the second comes some time after its head."""
-    with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
+    with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"])), timeout=10) as bank:
         head = "POST /{}/{} HTTP/1.1\r\nHost: bank\r\nContent-Length: {}\r\n\r\n"
         bank.sendall((head.format("reserve", order_id, 0) + head.format("pay", order_id, len(order_id))).encode())
         time.sleep(0.02)
@@ -34,7 +34,7 @@ def call_bank(order_id):
 
 def send_mail(order_id):
     try:
-        with smtplib.SMTP("127.0.0.1", int(os.environ["MAIL_PORT"]), "api") as smtp:
+        with smtplib.SMTP("127.0.0.1", int(os.environ["MAIL_PORT"]), "api", timeout=10) as smtp:
             smtp.sendmail("shop@example.org", f"{order_id}@example.org", "Subject: Thanks\r\n\r\nIt is on its way.")
     except smtplib.SMTPDataError as error:
         return str(error.smtp_code)

@@ -28,6 +28,7 @@ REFUND_EVERY = 4
 TLS_LOOKALIKE = b"\x16\x03\x01\x00\x10" + bytes(12) + b"\r\n\r\n"
 POLL_S = 0.02
 RETRY_S = 0.1
+BANK_TIMEOUT_S = 5
 HANG_S = 3600
 CHARGES_AGAIN = ROLE == "bank" and BUG in ("twice", "slow-race")
 
@@ -82,21 +83,22 @@ def pay(order):
 
 
 def ask_bank(method, order):
-    """Send one request. The result is true if the bank answered, or if a bug hides the error."""
+    """Send one request. The result is true if the bank accepted it, or if a bug hides the error."""
     if BUG == "exits":
         sys.exit("cannot pay")
     bank_address = ("127.0.0.1", int(os.environ["BANK_PORT"]))
     try:
         if BUG == "unreadable":
-            with socket.create_connection(bank_address) as bank:
+            with socket.create_connection(bank_address, BANK_TIMEOUT_S) as bank:
                 bank.sendall(TLS_LOOKALIKE)
                 bank.recv(1)
-        with socket.create_connection(bank_address) as bank:
+        with socket.create_connection(bank_address, BANK_TIMEOUT_S) as bank:
             folder = "/x" * (len(read_table("handled")) + 1) if BUG == "new-paths" else ""
             bank.sendall(f"{method} {folder}/{order} HTTP/1.0\r\n\r\n".encode())
-            return bool(bank.makefile().read())
+            answer = bank.makefile().read()
     except OSError:
         return handle_bank_error()
+    return bool(answer) and (answer.startswith("HTTP/1.0 200") or handle_bank_error())
 
 
 def handle_bank_error():

@@ -19,6 +19,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 BUG = os.environ.get("BUG")
 ROLE = sys.argv[1]
+MAIL_TIMEOUT_S = 3
 SCHEMA = (
     "CREATE TABLE notes (name varchar(40) PRIMARY KEY, text varchar(40))",
     "CREATE TABLE outbox (name varchar(40) PRIMARY KEY)",
@@ -91,7 +92,9 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def call(url, method, text=None, **headers):
-    return urllib.request.urlopen(urllib.request.Request(url, text, headers, method=method)).read()  # noqa: S310
+    """Raise for an error status, so that the worker rolls back and tries again. Only its calls go to a stub."""
+    request = urllib.request.Request(url, text, headers, method=method)  # noqa: S310
+    return urllib.request.urlopen(request, timeout=MAIL_TIMEOUT_S if ROLE == "worker" else None).read()  # noqa: S310
 
 
 mailed = set()
