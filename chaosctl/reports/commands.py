@@ -35,11 +35,13 @@ def rerun_command(file: str | Path, *options: str) -> str:
 
 def transcript_command(run: StoredRun, span_ns: tuple[int, int] | None = None) -> str:
     """Return the command that prints a run step by step: all of it, or a span of time with both its ends."""
-    command = f"chaosctl report {shell_argument(run.folder)} --transcript"  # The folder: a page outlives `latest`.
+    folder = shell_argument(run.folder)  # Not the experiment's name: a page outlives `latest`.
     if span_ns is None:
-        return command
+        return f"chaosctl report {folder} --transcript"
     start_ms, end_ms = (time_ns // NS_PER_MS for time_ns in span_ns)
-    return command + (f" --from {start_ms}ms" if start_ms > 0 else "") + f" --to {max(0, end_ms) + 1}ms"
+    if start_ms <= 0:
+        return f"chaosctl report {folder} --transcript --to {max(0, end_ms) + 1}ms"
+    return f"chaosctl report {folder} --transcript --from {start_ms}ms --to {end_ms + 1}ms"
 
 
 def run_argument(run: StoredRun) -> str:
