@@ -27,7 +27,7 @@ def check_top_level(scope: Scope) -> None:
     diagnostics = scope.diagnostics
     if experiment.name is not None and experiment.name != safe_name(experiment.name):  # It names a folder.
         example = safe_name(experiment.name.lower())
-        diagnostics.add(("name",), f'must consist of letters, digits and hyphens, such as "{example}".')
+        diagnostics.add(("name",), f'must consist of letters and digits, joined by hyphens, such as "{example}".')
     if experiment.duration == 0:
         diagnostics.add(("duration",), "must be more than 0. It is how long the workload runs.")
     if experiment.workload.timeout == 0:

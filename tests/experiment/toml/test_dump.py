@@ -92,7 +92,7 @@ THRESHOLDS = st.just([{"metric": "availability", "side": "n1", "min": 0.95}])
 
 EXPERIMENTS = st.fixed_dictionaries(
     {
-        "name": st.from_regex(r"[a-z][a-z0-9-]{0,8}", fullmatch=True),
+        "name": st.from_regex(r"[a-z](-?[a-z0-9]){0,4}", fullmatch=True),
         "duration": st.sampled_from(["5s", "2m"]),
         "system": SYSTEMS,
     },
