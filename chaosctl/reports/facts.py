@@ -14,6 +14,7 @@ another. All text is printable, but not yet escaped for HTML or Markdown.
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator
+from itertools import accumulate
 from math import floor
 from operator import attrgetter
 from typing import NamedTuple
@@ -35,6 +36,7 @@ from chaosctl.reports.fault_text import fault_clause, message_limit, name_nodes
 from chaosctl.reports.formatting import span_text, time_text
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import plural, printable
+from chaosctl.support.units import NS_PER_S
 
 MAX_FACTS = 20
 """Lines in a report without `--all`."""
@@ -44,6 +46,9 @@ LEFT_OUT = "..."
 
 MIN_OUTAGE_S = 0.05
 """Shorter outages are not listed."""
+
+MAX_PAUSE_SHARE = 0.25
+"""If no client waited for a greater share of an outage in one piece, the line counts operations and names no length."""
 
 FULL_OUTAGE_WEIGHT = 1.5
 """An outage of one kind of operation must be over this many times as long as one of all kinds to take its line."""
@@ -94,8 +99,7 @@ def _faults(recording: Recording) -> Iterator[Fact]:
                 yield Fact(row.time, f'fault "{row.name}" starts, but affects nothing')
             else:
                 time_ns = max(row.time, first_hits_ns.get(row.occurrence, row.time))
-                term = leader_at(terms_of(recording), time_ns)
-                yield Fact(time_ns, fault_clause(row, recording.info.nodes, term.node if term else None))
+                yield Fact(time_ns, fault_clause(row, recording.info.nodes, _roles_at(recording, time_ns)))
         elif row.phase == "healed" and (start := starts.get(row.occurrence)):
             active.subtract((row.kind, node) for node in start.targets)
             has_lasted = row.time > start.time and not message_limit(start)
@@ -104,6 +108,18 @@ def _faults(recording: Recording) -> Iterator[Fact]:
                 yield Fact(min(row.time, start.resume_ns), _describe_end(start, active, is_ours=is_ours))
                 if start.resume_ns < row.time:
                     yield Fact(row.time, f"the isolation of {name_nodes(start.targets)} ends")
+
+
+def _roles_at(recording: Recording, time_ns: int) -> dict[str, str]:
+    """Return what tells nodes apart: "leader", or else the roles that not all have and that no name tells."""
+    info = recording.info
+    special = {role: nodes for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)}
+    roles = {
+        node: " and ".join(role for role, nodes in special.items() if node in nodes and not node.startswith(role))
+        for node in info.nodes
+    }
+    term = leader_at(terms_of(recording), time_ns)
+    return roles | ({term.node: "leader"} if term else {})
 
 
 def _first_hits_ns(recording: Recording, occurrences: set[int]) -> dict[int, int]:
@@ -179,9 +195,15 @@ def _outages(recording: Recording) -> Iterator[Fact]:
         overlapping = [period for period in periods if period.has_nodes_of(outage)]
         if any(period.start_ns <= outage.start_ns < period.end_ns for period in overlapping):
             continue  # It is a chance streak.
-        if outage.only_call is not None:  # One operation says nothing about the other nodes or operations.
-            invoked = outage.only_call.invoked
+        if len(outage.calls) == 1:  # One operation says nothing about the other nodes or operations.
+            invoked = outage.calls[0].invoked
             yield Fact(outage.start_ns, f'one "{invoked.f}" operation at {invoked.node} is not served')
+            continue
+        if count := _count_if_sparse(outage):
+            kind = f'"{outage.f}" ' if outage.f else ""
+            where = f" at {_side_text(recording, outage.side)}" if outage.side else ""
+            subject = f"{count} {kind}{plural(count, 'operation')}{where} {'is' if count == 1 else 'are'}"
+            yield Fact(outage.start_ns, f"{subject} not served until {time_text(outage.end_ns)}")
             continue
         subject = f'"{outage.f}" operations' if outage.f else "clients"
         if outage.side:
@@ -193,6 +215,17 @@ def _outages(recording: Recording) -> Iterator[Fact]:
             verb = "are served again" if answer_ns == outage.end_ns else "get their next answer"
             answers[Fact(answer_ns, f"{subject} {verb}")] = None
     yield from answers
+
+
+def _count_if_sparse(outage: Outage) -> int:
+    """Return the number of an outage's operations if clients paused for much of it, or else 0.
+
+    The system may have worked during such a pause, so the length of the outage says little.
+    """
+    calls = [call for call in outage.calls if call.due_ns < outage.end_ns and call.ended_ns > outage.start_ns]
+    ends_ns = accumulate((call.ended_ns for call in calls), max, initial=outage.start_ns)
+    pause_ns = max((call.due_ns - end_ns for call, end_ns in zip(calls, ends_ns, strict=False)), default=0)
+    return len(calls) if pause_ns / NS_PER_S > max(MIN_OUTAGE_S, MAX_PAUSE_SHARE * outage.seconds) else 0
 
 
 def _side_text(recording: Recording, side: Side) -> str:

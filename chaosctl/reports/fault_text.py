@@ -8,14 +8,20 @@ A `FaultRow` has the nodes that a fault hit (`targets`) and its settings (`detai
 fault. A `FaultPeriod` adds when it began and ended.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import permutations, product
+from types import MappingProxyType
 from typing import Any
 
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.reports.formatting import space_units, time_text
 from chaosctl.support.text import plural, printable
+
+Roles = Mapping[str, str]
+"""The words that stand in brackets after the name of a node, such as "leader"."""
+
+NO_ROLES: Roles = MappingProxyType({})
 
 MAX_LISTED_FAULTS = 3
 
@@ -42,7 +48,7 @@ PARTITION_SHAPES = {
 
 def describe_fault(row: FaultRow, all_nodes: Sequence[str]) -> str:
     """Describe a fault as the start of a sentence, without times or a full stop."""
-    clause = fault_clause(row, all_nodes, leader=None)
+    clause = fault_clause(row, all_nodes, roles=NO_ROLES)
     # A name such as "n2" must not become "N2".
     starts_with_node_name = row.kind in ("crash", "pause", "disconnect")
     return clause if starts_with_node_name else clause[:1].upper() + clause[1:]
@@ -70,24 +76,24 @@ def affected_nodes(row: FaultRow) -> str:
     return " | ".join(",".join(group) for group in row.groups) or ",".join(row.targets)
 
 
-def name_nodes(nodes: Sequence[str], leader: str | None = None) -> str:
+def name_nodes(nodes: Sequence[str], roles: Roles = NO_ROLES) -> str:
     """Return nodes as a sentence names them: "n2 (leader)", "n1 and n2", "n1, n2, n3", "7 nodes"."""
     if len(nodes) > MAX_NAMES:
         return f"{len(nodes)} nodes"
-    names = [f"{node} (leader)" if node == leader else node for node in nodes]
+    names = [f"{node} ({roles[node]})" if roles.get(node) else node for node in nodes]
     return printable(" and ".join(names) if len(names) == 2 else ", ".join(names))
 
 
-def fault_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
+def fault_clause(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
     """Describe a fault as `describe_fault` does, but without a capital letter."""
     targets = row.targets
     details = row.details
-    subject = name_nodes(targets, leader)
+    subject = name_nodes(targets, roles)
     is_one = len(targets) == 1
     are = "is" if is_one else "are"
     match row.kind:
         case "partition":
-            text = "a " + _describe_partition(row, all_nodes, leader, subject="partition")
+            text = "a " + _describe_partition(row, all_nodes, roles, subject="partition")
         case "crash":
             crash = "crashes" if is_one else "crash"
             verb = f"{are} stopped with SIGTERM" if details.get("signal") == "TERM" else crash
@@ -110,10 +116,10 @@ def fault_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) ->
             symptom = DISK_FAULT_PHRASES.get(str(details.get("mode")), "fails")
             text = f"the disk of {subject} {symptom}"
         case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
-            text = _describe_link_fault(row, all_nodes, leader)
+            text = _describe_link_fault(row, all_nodes, roles)
         case "reset" | "half-open":
             manner = "reset at random" if "probability" in details else row.kind
-            text = f"connections{_link_phrase(row, all_nodes, leader)} are {manner}"
+            text = f"connections{_link_phrase(row, all_nodes, roles)} are {manner}"
         case _:
             text = f'the fault "{row.name or row.kind}" is active'
     return printable(text)
@@ -141,9 +147,9 @@ def _list_entry(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -
 
     label = row.kind if row.name in ("", row.kind) else row.kind + printable(f' "{row.name}"')
     if row.kind == "partition":
-        clause = printable(_describe_partition(row, all_nodes, leader=None, subject=label))
+        clause = printable(_describe_partition(row, all_nodes, roles=NO_ROLES, subject=label))
     else:
-        clause = f"{label}: {fault_clause(row, all_nodes, leader=None)}"
+        clause = f"{label}: {fault_clause(row, all_nodes, roles=NO_ROLES)}"
     return clause + _time_phrase(fault, run_end_ns)
 
 
@@ -165,7 +171,7 @@ def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
 # Faults on links: delay, loss, duplication, reordering, limit and reset.
 
 
-def _describe_link_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
+def _describe_link_fault(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
     """Return a clause that says which messages a fault affects, and how.
 
     It has three parts:
@@ -174,7 +180,7 @@ def _describe_link_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | 
         _messages_phrase               _link_phrase             _effect_phrase
     """
     are = "is" if message_limit(row) == 1 else "are"
-    return f"{_messages_phrase(row)}{_link_phrase(row, all_nodes, leader)} {are} {_effect_phrase(row)}"
+    return f"{_messages_phrase(row)}{_link_phrase(row, all_nodes, roles)} {are} {_effect_phrase(row)}"
 
 
 def message_limit(row: FaultRow) -> int | None:
@@ -182,7 +188,7 @@ def message_limit(row: FaultRow) -> int | None:
     return _match_table(row).get("count")
 
 
-def _link_phrase(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
+def _link_phrase(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
     """Return who sends and receives the messages of a fault: " from n1 to the leader", " between nodes"."""
     source = _setting(row, "from")
     dest = _setting(row, "to")
@@ -192,7 +198,7 @@ def _link_phrase(row: FaultRow, all_nodes: Sequence[str], leader: str | None) ->
         from_phrase = f" from {_name_endpoint(source, all_nodes)}" if source else ""
         to_phrase = f" to {_name_endpoint(dest, all_nodes)}" if dest else ""
         return from_phrase + to_phrase
-    return f" from and to {name_nodes(row.targets, leader)}" if row.targets else ""
+    return f" from and to {name_nodes(row.targets, roles)}" if row.targets else ""
 
 
 def _setting(row: FaultRow, key: str) -> Any:
@@ -262,7 +268,7 @@ def _name_endpoint(endpoint: object, all_nodes: Sequence[str]) -> str:
 # Partitions.
 
 
-def _describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | None, *, subject: str) -> str:
+def _describe_partition(row: FaultRow, all_nodes: Sequence[str], roles: Roles, *, subject: str) -> str:
     """Return a clause such as "partition isolates n2". `subject` is what the clause calls the partition.
 
     The row of a partition may have a named shape, groups of nodes, or only the blocked links (`cuts`). We describe the
@@ -275,21 +281,21 @@ def _describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | N
 
     groups = row.groups or sides_of({(source, dest) for source, dest in row.cuts}, all_nodes)
     if row.groups or len(groups) == 2:
-        return f"{subject} {_split_phrase(groups, leader)}"
+        return f"{subject} {_split_phrase(groups, roles)}"
 
     if shape == "one-way" and row.cuts:
         senders = _in_node_order({source for source, _ in row.cuts}, all_nodes)
         receivers = _in_node_order({dest for _, dest in row.cuts}, all_nodes)
-        return f"one-way {subject} blocks all messages{_direction_phrase(senders, receivers, all_nodes, leader)}"
+        return f"one-way {subject} blocks all messages{_direction_phrase(senders, receivers, all_nodes, roles)}"
 
     undirected_links = {frozenset(link) for link in row.cuts}
     return f"{subject} blocks {len(undirected_links)} links"
 
 
-def _split_phrase(groups: Sequence[Sequence[str]], leader: str | None) -> str:
+def _split_phrase(groups: Sequence[Sequence[str]], roles: Roles) -> str:
     """Return "isolates n1", "separates n1 from n2" or "splits the nodes into n1 | n2 | n3"."""
     smallest_first = sorted(groups, key=len)
-    sides = [", ".join(name_nodes([node], leader) for node in group) for group in smallest_first]
+    sides = [", ".join(name_nodes([node], roles) for node in group) for group in smallest_first]
     if len(groups) != 2:
         return f"splits the nodes into {' | '.join(sides)}"
 
@@ -311,15 +317,13 @@ def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> 
     return list(sides.values()) if set(blocked) == crossing else []
 
 
-def _direction_phrase(
-    senders: Sequence[str], receivers: Sequence[str], all_nodes: Sequence[str], leader: str | None
-) -> str:
+def _direction_phrase(senders: Sequence[str], receivers: Sequence[str], all_nodes: Sequence[str], roles: Roles) -> str:
     """Return " from n1 to n2". An end is omitted if it has several nodes, and these are all the others."""
     involves_all = set(all_nodes) <= {*senders, *receivers}
     is_from_all_others = involves_all and len(receivers) == 1 < len(senders)
     is_to_all_others = involves_all and len(senders) == 1 < len(receivers)
-    source = "" if is_from_all_others else f" from {name_nodes(senders, leader)}"
-    dest = "" if is_to_all_others else f" to {name_nodes(receivers, leader)}"
+    source = "" if is_from_all_others else f" from {name_nodes(senders, roles)}"
+    dest = "" if is_to_all_others else f" to {name_nodes(receivers, roles)}"
     return source + dest
 
 

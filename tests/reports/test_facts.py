@@ -147,6 +147,12 @@ class Files:
             last_failure = max((min(call["end"], next_answer) for call in failed if call["due"] >= time), default=time)
             assert length >= 0.994 * (last_failure - time)
 
+    def check_count(self, start, end, f, nodes, count):
+        """Check "3 operations are not served until". The end is rounded to a millisecond."""
+        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["node"] in nodes)]
+        assert not any(call.get("is_in_time") and start < call["end"] < end - MS for call in calls)
+        assert count <= sum(call["due"] < end + MS and call["end"] > start for call in calls)
+
     def check_share(self, start, end, f, nodes, percent):
         """Check "55 % are served until". Operations under way at either end may count on the other side of it."""
         calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["node"] in nodes)]
@@ -194,6 +200,9 @@ def check_every_line(folder):
         elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? are served until (\S+) s', text):
             percent, f, nodes, until = match.groups()
             files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(percent))
+        elif match := re.fullmatch(r'(\d+) (?:"(.+)" )?operations?(?: at (.+))? \w+ not served until (\S+) s', text):
+            count, f, nodes, until = match.groups()
+            files.check_count(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(count))
         elif match := re.fullmatch(r'one "(.+)" operation at (.+) is not served', text):
             calls = [call for call in files.calls if (call["f"], call["node"]) == match.groups()]
             assert any(call["due"] <= time <= call["end"] for call in calls)
@@ -276,6 +285,17 @@ def test_outage_of_one_operation_on_one_side_names_both(store):
         "2000 the partition heals",
         '2002 "write" operations at n3 get their next answer',
     ]
+
+
+def test_pause_between_two_failures_is_not_told_as_an_outage(store):
+    builder = RunBuilder().fault(1000, 3000, "crash", targets=["n1"])
+    builder.call(100, 2).call(1100, 2, REFUSED).call(2900, 2, REFUSED).call(5000, 2)
+    assert lines_of(store(builder, PASS))[1:-1] == ["1100 2 operations are not served until 2.902 s"]
+
+
+def test_fault_names_the_role_that_only_some_nodes_have(tmp_path):
+    lines = check_every_line(simulate_into(tmp_path, "two-phase-commit/log-after-send"))
+    assert "n1 (transaction-manager) crashes" in lines
 
 
 def degraded(fails):

@@ -74,8 +74,8 @@ class Outage(NamedTuple):
     """When such an operation was answered in time again, if ever. That is later than `end_ns` if clients were idle."""
     f: str
     """The kind of operation; empty for all kinds together."""
-    only_call: Call | None
-    """Its operation, if it has only one."""
+    calls: tuple[Call, ...]
+    """Its operations, in the order in which they were due."""
     is_open: bool
     """Whether it may have lasted beyond `end_ns`, because no answer followed until the run ended."""
     side: Side | None = None
@@ -163,7 +163,7 @@ def _outages_among(calls: Sequence[Call], f: str, demand: Demand) -> list[Outage
             end_ns=end_ns,
             next_answer_ns=None if is_last_gap else answers_ns[gap],
             f=f,
-            only_call=waits[0].call if len(waits) == 1 else None,
+            calls=tuple(wait.call for wait in sorted(waits, key=attrgetter("since_ns"))),
             is_open=is_last_gap and is_lasting,
         )
         if outage.start_ns < outage.end_ns:
