@@ -84,6 +84,9 @@ class LeadsWith(Event):
     term: int
     last: int
     terms: list[tuple[int, int]]
+    last_term: int
+
+    caption = "log ends with entry {last} of term {last_term}"
 
 
 class EntryAppended(Event, tag="appended"):
@@ -101,6 +104,8 @@ class Committed(Event):
     index: int
     term: int
     by: int
+
+    caption = "commits entry {index} of term {term}"
 
 
 # The replica.
@@ -151,7 +156,8 @@ class Replica(Voter):
         super().become_leader()
         self.next_index = dict.fromkeys(self.voters, len(self.log) + 1)
         self.match_index = dict.fromkeys(self.voters, 0)
-        self.emit(LeadsWith(term=self.current_term, last=len(self.log), terms=self.term_starts()))
+        last = len(self.log)
+        self.emit(LeadsWith(term=self.current_term, last=last, terms=self.term_starts(), last_term=self.term_at(last)))
         self.append(len(self.log) + 1, Entry(self.current_term, NOOP))
         self.noop_index = len(self.log)
         self.reads = []

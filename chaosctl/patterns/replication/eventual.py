@@ -133,11 +133,14 @@ class HandBack(Message):
     key: str
     state: State
 
-    caption = "hand back"
+    caption = "hand back {key}"
+    is_periodic = True
 
 
 class HandBackOk(Message):
     """The update is on disk here."""
+
+    is_periodic = True
 
 
 class Push(Message):
@@ -145,6 +148,7 @@ class Push(Message):
 
     states: dict[str, State]
 
+    caption = "gossip: my copies"
     is_periodic = True
 
 
@@ -153,7 +157,7 @@ class Newer(Message):
 
     states: dict[str, State]
 
-    caption = "newer"
+    caption = "newer copies"
 
 
 # Events.
@@ -168,10 +172,13 @@ class Replaced(Event):
 
 
 class Stored(Event):
-    """A replica has this version of a key."""
+    """A replica has this version of a key. A client that reads it gets `value`."""
 
     key: str
     version: int
+    value: Any
+
+    caption = "has key {key}: {value}"
 
 
 class HandedBack(Event):
@@ -433,7 +440,7 @@ class Replica(Role["EventualOptions"]):
     def record_version(self, key: str) -> None:
         """Record the version here, so that chaosctl can tell when replicas are equal."""
         encoded = msgspec.json.encode(self.copies[key], order="deterministic")
-        self.emit(Stored(key=key.removeprefix("key/"), version=crc32(encoded)))
+        self.emit(Stored(key=key.removeprefix("key/"), version=crc32(encoded), value=self.copies[key].read()))
 
     def merge(self, one: State | None, other: State) -> State:
         """Merge `other` into `one`, which may be missing. This is a method so that a broken variant can replace it."""

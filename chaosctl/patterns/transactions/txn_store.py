@@ -44,11 +44,15 @@ class Txn(Request):
 
     txn: list[MicroOperation]
 
+    caption = "txn"
+
 
 class TxnOk(Message):
     """The transaction is committed. `txn` has the results of its reads."""
 
     txn: list[MicroOperation]
+
+    caption = "txn ok"
 
 
 class Since(Message):

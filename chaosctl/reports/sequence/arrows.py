@@ -35,8 +35,12 @@ class Arrows:
         self._crashes = [row for row in recording.faults if (row.kind, row.phase) == ("crash", "applied")]
         self._faults_at_a_type = {row.occurrence for row in recording.faults if _aims_at_a_message_type(row)}
         followed = [message for message in scene.messages if message.thread in scene.calls]
-        self._requests = {message.thread: message for message in followed if message.row.process in self._clients}
+        self._requests = {message.thread: message for message in scene.messages if self.is_request(message)}
         self._replies = {message.thread: message for message in followed if message.row.dest in self._clients}
+
+    def is_request(self, message: Sent) -> bool:
+        """Return whether a message begins an operation."""
+        return message.row.process in self._clients
 
     def of_operation(self, row: Operation, call: Call) -> Step:
         """Return the step of an operation's invocation or completion."""
@@ -55,6 +59,7 @@ class Arrows:
                 lost=frozenset([row.node] if request and request.lost_because else []),
                 is_of_request=True,
                 rank=rank,
+                operation=thread,
             )
         reply = self._replies.get(thread)
         if reply is not None and reply.delivered_ns is not None and reply.delivered_ns <= row.time:
@@ -62,7 +67,7 @@ class Arrows:
         elif row.is_answer:
             sender = row.node or call.invoked.node
         else:
-            return Note(time_ns=row.time, lifelines=(client,), text=answer_words(call), rank=rank)
+            return Note(time_ns=row.time, lifelines=(client,), text=answer_words(call), rank=rank, operation=thread)
         return Arrow(
             time_ns=row.time,
             senders=(sender,),
@@ -72,6 +77,7 @@ class Arrows:
             is_marked=is_evidence,
             is_of_request=True,
             rank=rank,
+            operation=thread,
         )
 
     def answer_before_crash(self, message: Sent) -> Operation | None:

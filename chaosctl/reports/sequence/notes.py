@@ -65,7 +65,8 @@ class Notes:
         is_start = row.phase == "applied"
         targets = tuple(fault.row.targets)
         by_whom = " (by chaosctl: duration is over)" if row.is_cut_short else ""
-        is_aimed = "match" in fault.row.details  # It hits only certain messages, and their arrows show that.
+        # It hits only certain messages, and their arrows show that.
+        is_aimed = "match" in fault.row.details or "message" in fault.row.details
         if (style := NODE_FAULTS.get(row.kind)) and set(targets).issubset(self._info.nodes):
             if is_start:
                 text = printable(style.start_words + circumstances_of(row, [event.row for event in scene.events]))

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import terms_of
@@ -83,6 +84,11 @@ def _steps_of(recording: Recording, scene: Scene, far_side: Sequence[str]) -> It
     arrows = Arrows(recording, scene, far_side)
     notes = Notes(recording, scene)
     undrawn = {row.index: (row, call) for call in scene.calls.values() for row in call.rows}
+    # Of an operation that is not followed, a row may still be a cause. The diagram then shows how it began.
+    causing = {action.thread for action in scene.actions if isinstance(action, Sent) and arrows.is_request(action)}
+    undrawn |= {
+        each.invoked.index: (each.invoked, each) for each in calls_of(recording) if each.invoked.index in causing
+    }
     for position, entry in enumerate(scene.entries):
         steps: Iterable[Step] = ()
         match entry:

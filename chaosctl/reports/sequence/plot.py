@@ -3,8 +3,9 @@
 A diagram has few rows. It fills them with *parts*, each drawn whole and with all its causes, or not at all:
 
 1. The faults, the evidence of a failure, and what the faults aimed at.
-2. The first change of the leader, with the rest of its election.
+2. The changes of the leader that precede a failure, the latest first. Then the first change, with all its election.
 3. The operations that the scene follows.
+4. What the sides of a partition learn when it heals, and the faults that the arrows already show.
 """
 
 from collections import defaultdict
@@ -35,10 +36,13 @@ class Plot:
         faults = [step for entry, step in self._drawn if isinstance(entry, FaultRow)]
         yield from ([step] for step in [step for step in faults if step.lifelines][: 2 * MAX_FAULTS])
         yield from ([step] for _, step in reversed(self._drawn) if step.rank == Rank.ESSENTIAL)
-        yield from ([step] for step in faults[: 2 * MAX_FAULTS])
         yield from (self._shown_by.get(action, []) for action in self._scene.aimed_at)
-        yield from self._first_election()
+        yield from self._elections()
+        yield from self._followed_operations()
+        yield from (self._shown_by.get(event, []) for event in self._scene.reunion)
+        yield from ([step] for step in faults[: 2 * MAX_FAULTS])
 
+    def _followed_operations(self) -> Iterator[list[Step]]:
         calls = self._scene.calls
         if self._is_scripted:  # Its operations may race. The first to succeed has won, and the others adopt its result.
             ordered = sorted(calls.values(), key=lambda call: (call.outcome != "ok", call.ended_ns))
@@ -48,12 +52,16 @@ class Plot:
         for thread, call in calls.items():
             if thread not in self._scene.evidence.calls:
                 rows = [self._operations[row.index] for row in call.rows]
-                yield [*rows, *self._steps_of(thread)]
+                steps = self._steps_of(thread)
+                yield [*rows, *steps]
+                yield [*rows, *(step for step in steps if step.time_ns <= call.ended_ns)]
                 yield rows
 
-    def _first_election(self) -> Iterator[list[Step]]:
-        """Yield the first new leader, and the background before it. The logs do not tell why a timer was set."""
-        victories = (step for _, step in self._drawn if isinstance(step, Note) and step.kind == "leads")
+    def _elections(self) -> Iterator[list[Step]]:
+        """Yield new leaders, and the background before the first. The logs do not tell why a timer was set."""
+        victories: list[Step] = [step for _, step in self._drawn if isinstance(step, Note) and step.kind == "leads"]
+        earlier = [step for step in victories if self._scene.start_ns <= step.time_ns < self._scene.evidence.last_ns]
+        yield from ([step] for step in reversed(earlier[-MAX_FAULTS:]))
         if victory := next((step for step in victories if self._scene.spans(step.time_ns)), None):
             yield [victory]
             before = [step for step in self._steps_of(None) if self._scene.start_ns <= step.time_ns <= victory.time_ns]
@@ -83,10 +91,12 @@ class Plot:
 
     def _operation_step(self, action: Action) -> Step | None:
         """Return the step that shows a message from or to a client: the start or the end of its operation."""
-        call = self._scene.calls.get(action.thread) if action.thread is not None else None
-        if call is None or not isinstance(action, Sent):
+        if action.thread is None or not isinstance(action, Sent):
             return None
         if action.row.process in self._clients:
-            return self._operations[call.invoked.index]
+            return self._operations.get(action.thread)
+        call = self._scene.calls.get(action.thread)
+        if call is None:
+            return None
         is_in_time = call.completed and action.delivered_ns is not None and action.delivered_ns <= call.ended_ns
         return self._operations[call.last.index] if action.row.dest in self._clients and is_in_time else None

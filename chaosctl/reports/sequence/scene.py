@@ -4,7 +4,7 @@
    fault and the recovery.
 2. The few operations to follow: those of the evidence, and the one in which a fault's trigger fired. Without such a
    victim, one that was served despite the fault and one that was not. If these do not show how the system normally
-   serves an operation, an early one does.
+   serves an operation, an early one does. A rival that one of them outran comes last.
 3. The messages and events: all that these operations caused, the background of the time span, and what led to them.
 
 A *thread* is an operation with all that it caused, and the *background* is what nodes did on their own (threads.py).
@@ -20,7 +20,16 @@ from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.reports.sequence.threads import Action, Emitted, Entry, Sent, Thread, entries_between, with_causes
+from chaosctl.reports.sequence.threads import (
+    Action,
+    Emitted,
+    Entry,
+    Sent,
+    Thread,
+    entries_between,
+    values_of,
+    with_causes,
+)
 from chaosctl.support.units import NS_PER_MS
 
 # A scene shows only this many of each.
@@ -93,11 +102,12 @@ class Scene:
 
         Heartbeats, and what all nodes tell all others, would take most rows. They are shown only as causes or evidence.
         """
-        wanted: list[Action] = [*self.cited, *self.aimed_at]
+        wanted: list[Action] = [*self.cited, *self.aimed_at, *self.reunion]
         messages = [message for message in self.messages if not message.is_periodic and self._includes(message)]
         wanted += [message for message in messages if not _is_all_to_all(message)]
         events = [event for event in self.events if event.row.event in self.shown_events]
-        found = with_causes([*wanted, *filter(self._includes, events)], self.threads)
+        threads = self.threads.union(action.thread for action in self.cited if action.thread is not None)
+        found = with_causes([*wanted, *filter(self._includes, events)], threads)
         # News of a leader concerns every operation. So it is shown with its message, whichever operation sent that.
         news = [event for event in events if self.spans(event.row.time) and self._tells_of_a_leader(event)]
         bearers = {cause for event in news for cause in event.causes}
@@ -117,6 +127,29 @@ class Scene:
     def aimed_at(self) -> list[Action]:
         """For each fault that has one: what fired its trigger, the first message that it picked, or who obeyed it."""
         return [action for fault in self.faults if (action := next(self._aims_of(fault), None))]
+
+    @cached_property
+    def reunion(self) -> list[Emitted]:
+        """For each side of a healed partition: an early event that the other side caused without being asked.
+
+        It is the one most like those of the followed operations. None is needed if these go on, or a leader changes.
+        """
+        partition = next((fault for fault in self.faults if len(fault.row.groups) == 2), None)
+        events = [event for event in self.events if event.row.event in self.shown_events]
+        followed = [event for event in events if event.thread in self.threads]
+        shown = [*followed, *filter(self._tells_of_a_leader, events)]
+        if partition is None or any(partition.end_ns <= event.row.time <= self.end_ns for event in shown):
+            return []
+        values = set().union(*(values_of(event.row.fields) for event in followed))
+        later = [
+            event for event in events if partition.end_ns <= event.row.time <= self.end_ns and event.thread is None
+        ]
+        found = []
+        for side in partition.row.groups:
+            news = [event for event in later if event.row.node in side and _has_sender_outside(event, side)]
+            if news:
+                found.append(max(news[:MAX_CANDIDATES], key=lambda event: len(values & values_of(event.row.fields))))
+        return found
 
     def _includes(self, action: Action) -> bool:
         """Return whether a message or an event belongs to a followed thread, or to the background of the time span."""
@@ -162,6 +195,7 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     chosen = [*scene.calls.values(), *(call for call in workload if call.invoked.index in threads)]
     if not is_scripted(recording):
         chosen += _telling_calls(recording, scene, early, victim)
+        chosen += [] if failed else _rival(scene, _by_index(chosen), _by_index(workload))
     calls = _by_index(chosen)
 
     # How a node answered a final read does not explain what it answered.
@@ -195,6 +229,10 @@ def _with_logs(recording: Recording, scene: Scene, early: Sequence[Call]) -> Sce
 def _is_all_to_all(message: Sent) -> bool:
     senders = {each.row.process for each in message.round}
     return len(senders) > 1 and senders <= {each.row.dest for each in message.round}
+
+
+def _has_sender_outside(event: Emitted, side: Sequence[str]) -> bool:
+    return any(isinstance(cause, Sent) and cause.row.process not in side for cause in event.causes)
 
 
 def _name(action: Action) -> str:
@@ -261,6 +299,8 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
         # The impossible answer, and the write that it missed or else the operations that rule it out.
         missed = check.contradiction.missed
         cited = [*(check.contradiction.involved[-3:] if missed is None else [missed]), check.contradiction.stuck]
+    elif check.cycle is not None:
+        cited = [step.before for step in check.cycle.steps[:MAX_FINDINGS]]
     elif cited_lists:
         # Findings of one check are much alike. The first shows the damage, and the last often how it was noticed.
         direct = (rows for rows in cited_lists if rows[0] in by_row and _went_to_leader(recording, by_row[rows[0]]))
@@ -299,6 +339,16 @@ def _without_crowds(calls: Sequence[Call]) -> list[Call]:
     return kept
 
 
+def _rival(scene: Scene, calls: dict[int, Call], workload: dict[int, Call]) -> list[Call]:
+    """Return the first operation that raced with one of these and names its ballot."""
+    for message in scene.messages:
+        outrun = workload.get(message.thread) if message.thread is not None else None
+        winners = [call for source in message.sources for index, call in calls.items() if index == source.thread]
+        if outrun and any(call != outrun and outrun.invoked.time < call.ended_ns for call in winners):
+            return [outrun]
+    return []
+
+
 def _early_calls(recording: Recording, scene: Scene) -> list[Call]:
     """Return the first operations that were served under the leader that the scene begins with, in order of answer."""
     since_ns = max((term.start_ns for term in terms_of(recording) if term.start_ns < scene.start_ns), default=0)
@@ -315,14 +365,17 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
         requests[message.thread].add(message.row.type)
         hit.update([message.thread] if message.faults or message.lost_because else [])
 
+    eventful = {event.thread for event in scene.events if event.row.event in scene.shown_events}
+
     def most_telling(calls: Sequence[Call], hit: set[Thread]) -> list[Call]:
-        def worth(call: Call) -> tuple[bool, bool, int, bool]:
+        def worth(call: Call) -> tuple[bool, bool, int, bool, bool]:
             thread = call.invoked.index
             # Among equals, one with an argument usually shows more than a read.
             return (
                 _went_to_leader(recording, call),
                 thread in hit,
                 len(requests[thread]),
+                thread in eventful,
                 call.invoked.value is not None,
             )
 
@@ -337,12 +390,14 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     is_explained = victim is not None and scene.evidence.last_ns
     if scene.faults and not is_explained and (takeover or not says_enough):
         since_ns = takeover.start_ns if takeover else scene.start_ns
-        served = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
-        at_new_leader = [call for call in served[:MAX_CANDIDATES] if takeover and call.invoked.node == takeover.node]
-        served = most_telling(at_new_leader or served, hit)
+        successes = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
+        at_new_leader = [call for call in successes[:MAX_CANDIDATES] if takeover and call.invoked.node == takeover.node]
+        served = most_telling(at_new_leader or successes, hit)
         if victim is None and not scene.evidence.last_ns:
             since_ns = scene.start_ns - MAX_OVERDUE_NS
             unserved = [call for call in during if not call.is_in_time and call.due_ns > since_ns]
+            if served and not unserved and not takeover:
+                served += most_telling(_conflicting(served[0], successes, scene.faults[0]), hit)
 
     # An exchange that few operations cause is no routine. Its first run settles something, as a ballot of Paxos does.
     counts = Counter(name for call in early for name in requests[call.invoked.index])
@@ -356,6 +411,18 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     if takeover:  # Beside an election and two operations, only a short one has room.
         unserved = sorted(unserved[:MAX_CANDIDATES], key=lambda call: len(requests[call.invoked.index]))[:1]
     return [*normal, *served, *most_telling(unserved, hit)] or during[:1]
+
+
+def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list[Call]:
+    """Return the operations that do the same to the same key, but on another side of a partition."""
+
+    def target(call: Call) -> object:
+        value = call.invoked.value
+        return call.invoked.f, value[:1] if isinstance(value, list) else None
+
+    others = {node for group in fault.row.groups if first.invoked.node not in group for node in group}
+    beyond = (call for call in calls if call.invoked.node in others and call.ended_ns < fault.end_ns)
+    return [call for call in beyond if target(call) == target(first)]
 
 
 def _requests_between_nodes(recording: Recording, scene: Scene) -> list[Sent]:

@@ -9,6 +9,7 @@ The logs do not record causes, so they are inferred:
 3. A row with the ID of a transaction, a task or a client's request follows only from rows of that work.
 4. A retry follows from the equal message that got no answer, or from the answers that left an operation open.
 5. A row follows from the one that its node has just written.
+6. An answer that names a ballot which its request lacks follows also from the request that brought this ballot.
 
 A *thread* is an operation with all that it caused. What remains is *background*: a node did it because a timer fired.
 So are all heartbeats, and all messages of an election.
@@ -34,7 +35,12 @@ from chaosctl.reports.transcript import Row, body_of, rows_in_order
 from chaosctl.support.units import NS_PER_MS
 
 MAX_ROWS = 60_000
-"""Reading stops after this many rows of the time span."""
+"""After this many rows, only faults and what becomes of known messages are read."""
+
+ROWS_AFTER_FAULT = MAX_ROWS // 2
+"""So many are read whole wherever a fault starts or ends, even after MAX_ROWS."""
+
+MAX_TOTAL_ROWS = 2 * MAX_ROWS
 
 REACTION_NS = 3 * NS_PER_MS
 """How soon a real process reacts to a message. A simulated node reacts in the same instant."""
@@ -56,6 +62,9 @@ WORK_ID_FIELDS = ("gid", "message", "task")
 
 MIN_PERIODIC_ROUNDS = 8
 """A type that timers send so often, and through most of the time span, is periodic even if no class says so."""
+
+Ballot = tuple[int, str]
+"""A number, and the node that owns it."""
 
 Thread = int | None
 """The index of an operation's invocation, or a negative number if we missed that. None stands for the background."""
@@ -80,11 +89,15 @@ class Sent:
     """The answer that has arrived."""
     faults: set[int] = field(default_factory=set)
     """The fault occurrences that affected it."""
+    sources: "list[Sent]" = field(default_factory=list, repr=False)
+    """Those of its causes whose ballots it names. They are often the work of a rival."""
 
     @cached_property
     def values(self) -> set[tuple[str, object]]:
         """What it is about. An answer is also about all that its request is."""
-        return {("", self.row.process)} | _values(self.fields) | _values(self.request.fields if self.request else {})
+        return (
+            {("", self.row.process)} | values_of(self.fields) | values_of(self.request.fields if self.request else {})
+        )
 
 
 @dataclass
@@ -112,24 +125,30 @@ def entries_between(recording: Recording, start_ns: int, end_ns: int) -> list[En
     """Return what happened in a closed time span, in order. Raises BadInput for a damaged log."""
     tracker = _Tracker(recording)
     entries: list[Entry] = []
+    limit = MAX_ROWS
     for row in rows_in_order(recording):
-        if row.time > end_ns or len(entries) >= MAX_ROWS:
+        if row.time > end_ns or len(entries) >= MAX_TOTAL_ROWS:
             break
-        if row.time >= start_ns and (entry := tracker.entry(row)):
+        if isinstance(row, FaultRow):
+            limit = max(limit, len(entries) + ROWS_AFTER_FAULT)
+        is_read = row.time >= start_ns and (len(entries) < limit or tracker.continues(row))
+        if is_read and (entry := tracker.entry(row)):
             entries.append(entry)
     _mark_periodic([entry for entry in entries if isinstance(entry, Sent)], recording.info.election_messages)
     return entries
 
 
 def with_causes(actions: Iterable[Action], threads: frozenset[int]) -> set[Action]:
-    """Return the actions with all that led to them, as far as that is in the background or in one of `threads`."""
+    """Return the actions with all that led to them: in the background, in `threads`, or where a ballot came from."""
     found: set[Action] = set()
+    allowed = {None, *threads}
     pending = list(actions)
     while pending:
         action = pending.pop()
         if action not in found:
             found.add(action)
-            pending += [cause for cause in action.causes if cause.thread is None or cause.thread in threads]
+            allowed.update(source.thread for source in (action.sources if isinstance(action, Sent) else ()))
+            pending += [cause for cause in action.causes if cause.thread in allowed]
     return found
 
 
@@ -151,6 +170,17 @@ class _Tracker:
         self._threads_with_work: set[Thread] = set()
         self._latest: dict[tuple[str, Thread], Action] = {}  # What a node last did or received for a thread.
         self._event_ids: set[str] = set()
+        self._bearers: defaultdict[tuple[str, Ballot], dict[str, Sent]] = defaultdict(dict)
+        """By node and ballot, the first request of each type that the node has answered to the ballot's owner."""
+
+    def continues(self, row: Row) -> bool:
+        """Return whether a row tells what became of a known message: it arrives, is lost, or is lost and sent again."""
+        if not isinstance(row, MessageRow):
+            return False
+        if row.status != "sent":
+            return row.id in self._messages
+        equal = self._by_content.get(_content(row.process, body_of(row)))
+        return bool(equal and equal.lost_because and equal.thread is not None)
 
     def entry(self, row: Row) -> Entry | None:
         match row:
@@ -160,13 +190,15 @@ class _Tracker:
                 return self._emitted(row)
             case Operation(type="invoke"):
                 self._operations[row.client] = row.index
+            case FaultRow(phase="applied"):
+                self._bearers.clear()  # The rivals of an earlier time would take the rows that the fault needs.
         return row
 
     def _sent(self, row: MessageRow) -> Sent:
         node, fields = row.process, body_of(row)
         request = self._requests.get((row.dest, row.in_reply_to)) if row.in_reply_to is not None else None
         is_periodic = row.type in self._info.periodic_messages
-        content = node, repr([item for item in fields.items() if item[0] != "msg_id"])
+        content = _content(node, fields)
         equal = None if request else self._by_content.get(content)
 
         if node in self._operations:
@@ -177,6 +209,8 @@ class _Tracker:
             message = Sent(row, fields, equal.thread, is_periodic, request, equal.causes, equal.round)
         else:
             thread, causes = self._origin(node, row.time, fields, request)
+            if equal and _is_likelier_a_retry(equal, row, causes):
+                thread, causes = equal.thread, _unanswered(equal)
             woken_by = next((cause for cause in causes if isinstance(cause, Sent) and cause.row.dest == node), None)
             if not causes and not is_periodic and (causes := self._retried(row, equal)):
                 thread = causes[0].thread
@@ -186,12 +220,25 @@ class _Tracker:
             message = Sent(row, fields, thread, is_periodic, request, causes, self._rounds[origin, row.type])
 
         message.round.append(message)
+        if request:
+            self._trace_ballots(message, request)
         if request and request in self._waiting[node]:
             self._waiting[node].remove(request)
         self._messages[row.id] = self._requests[row.src or node, row.msg_id] = self._by_content[content] = message
         if not is_periodic:
             self._latest[node, message.thread] = message
         return message
+
+    def _trace_ballots(self, answer: Sent, request: Sent) -> None:
+        """Remember the ballots of a request, and link an answer to the earlier requests whose ballots it names."""
+        node, asked = answer.row.process, _ballots(request.fields)
+        for ballot in asked:
+            if ballot[1] == request.row.process and not request.is_periodic:
+                self._bearers[node, ballot].setdefault(request.row.type, request)
+        for ballot in sorted(_ballots(answer.fields) - asked):
+            if source := _likeliest(list(self._bearers[node, ballot].values()), answer.fields):
+                answer.sources.append(source)
+                answer.causes += source.round  # With its copies: one to the node itself has no arrow.
 
     def _arrived(self, row: MessageRow) -> Delivered | None:
         message = self._messages.get(row.id)
@@ -315,8 +362,25 @@ def _likeliest(messages: list[Sent], fields: dict[str, Any]) -> Sent | None:
     """Return the first message that has most in common with a row. A heartbeat comes last: it seldom causes any."""
     if len(messages) <= 1:
         return next(iter(messages), None)
-    values = _values(fields)
-    return max(messages, key=lambda message: (not message.is_periodic, len(values & message.values)))
+    values = values_of(fields)
+    likeliest = max(messages, key=lambda message: (not message.is_periodic, len(values & message.values)))
+    is_blind_guess = len(messages) >= MAX_PER_SYNC and not values & likeliest.values
+    return None if is_blind_guess else likeliest
+
+
+def _is_likelier_a_retry(equal: Sent, row: MessageRow, causes: list[Action]) -> bool:
+    """Return whether a row repeats a lost message, although another operation has just woken its node.
+
+    On a busy node, every timer fires while something arrives. What caused the lost message then fits the row better.
+    """
+    if not equal.lost_because or equal.thread is None or equal.row.dest != row.dest:
+        return False
+    values = values_of(equal.fields)
+
+    def fit(actions: list[Action]) -> int:
+        return max((len(values & each.values) for each in actions if isinstance(each, Sent)), default=0)
+
+    return all(cause.thread != equal.thread for cause in causes) and fit(equal.causes) > fit(causes)
 
 
 def _unanswered(earlier: Sent) -> list[Action]:
@@ -325,7 +389,7 @@ def _unanswered(earlier: Sent) -> list[Action]:
     return [each for each in copies if each.lost_because or each.thread is not None]
 
 
-def _values(fields: dict[str, Any]) -> set[tuple[str, object]]:
+def values_of(fields: dict[str, Any]) -> set[tuple[str, object]]:
     """Return the numbers and texts at any depth. Each comes with its field, and without, as another may rename it."""
     values: set[tuple[str, object]] = set()
     items = [item for item in fields.items() if item[0] not in ADDRESS_FIELDS]
@@ -340,6 +404,18 @@ def _values(fields: dict[str, Any]) -> set[tuple[str, object]]:
         elif not isinstance(value, bool | None):
             values |= {(key, value), ("", value)}
     return values
+
+
+def _content(node: str, fields: dict[str, Any]) -> tuple[str, str]:
+    """Return what a message shares with its copies and retries."""
+    return node, repr([item for item in fields.items() if item[0] != "msg_id"])
+
+
+def _ballots(fields: dict[str, Any]) -> set[Ballot]:
+    """Return the pairs of a number and a node in a message, or in its first objects."""
+    inner = (item for value in fields.values() if isinstance(value, dict) for item in value.values())
+    pairs = (value for value in (*fields.values(), *inner) if isinstance(value, list) and len(value) == 2)
+    return {(number, node) for number, node in pairs if isinstance(number, int) and isinstance(node, str)}
 
 
 def _work_id(fields: dict[str, Any]) -> str:

@@ -65,6 +65,8 @@ def request_words(call: Call) -> str:
     match call.invoked.f, call.invoked.value:
         case "read" | "write" | "cas" as f, [int() | str() as key, value]:
             return printable(f"{f} key {_value_text(key)}: {_value_text(value)}".removesuffix(": "))
+        case "txn", list() as steps if words := _transaction_words(steps, is_answer=False):
+            return words
     return printable(f"{call.invoked.f} {_value_text(call.invoked.value)}".strip())
 
 
@@ -73,15 +75,35 @@ def answer_words(call: Call) -> str:
     if call.outcome != "ok":
         return printable(f"{call.invoked.f}: {call.error or 'no answer'}")
     request, result = call.invoked.value, call.result
+    if call.invoked.f == "txn" and isinstance(result, list) and (words := _transaction_words(result, is_answer=True)):
+        return f"ok: {words}"
     if isinstance(request, dict) and isinstance(result, dict):
         result = {key: value for key, value in result.items() if request.get(key) != value}  # Only new fields.
+    elif call.invoked.f == "read" and isinstance(request, list) and isinstance(result, list) and len(result) == 2:
+        if result[1] is None:
+            return "ok: no value"
+        result = result[1]  # A read of key 1 returns [1, 36].
     elif isinstance(request, list) and result == request:
         result = None  # A write of [1, 36] returns [1, 36].
-    elif call.invoked.f == "read" and isinstance(request, list) and isinstance(result, list) and len(result) == 2:
-        result = "nothing" if result[1] is None else result[1]  # A read of key 1 returns [1, 36].
     if isinstance(result, int | str) and call.invoked.f in ("read", "propose"):
         return f"ok: value {_value_text(result)}"  # A bare number would look like a status code.
     return f"ok: {_value_text(result)}" if _value_text(result) else "ok"
+
+
+def _transaction_words(steps: list[Any], *, is_answer: bool) -> str:
+    """Return "read key 0, append 7 to key 0", or of an answer only what it read: "key 0 is [5 6]"."""
+    clauses = []
+    for step in steps[:MAX_ITEMS]:
+        match step:
+            case ["r", key, value] if is_answer:
+                clauses.append(f"key {_value_text(key)} is {_value_text(value) or 'empty'}")
+            case ["r", key, _]:
+                clauses.append(f"read key {_value_text(key)}")
+            case [f, key, value] if not is_answer:
+                clauses.append(
+                    f"{'write' if f == 'w' else _value_text(f)} {_value_text(value)} to key {_value_text(key)}"
+                )
+    return ", ".join(clauses) + (", ..." if clauses and len(steps) > MAX_ITEMS else "")
 
 
 def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:

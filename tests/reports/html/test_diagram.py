@@ -87,7 +87,15 @@ def test_folds_open_to_what_they_count_and_acceptors_show_their_ballots(open_pag
     at, value = next((at, match[1]) for at, text in enumerate(rows) if (match := re.match(r"sees value (\d) ", text)))
     browser.find_elements(By.CSS_SELECTOR, ".step")[at].click()
     cells, _ = browser.execute_script(TABLE)
-    assert sum(cells[f"n{node} accepted"].endswith(f": {value}") for node in range(1, 6)) >= 3, "a majority of five"
+    assert sum(cells[f"n{node} accepted"].endswith(f": {value}") for node in range(1, 4)) >= 2, "a majority of three"
+
+
+def test_click_on_an_operation_of_the_first_diagram_draws_it_alone(open_page, simulated):
+    browser = open_page(simulated("paxos/duel"))
+    assert "propose 3" in texts(browser)
+    rows = draw(browser, ".link .words")
+    assert (rows[0], rows[-1]) == ("propose 1", "ok: value 3")
+    assert "propose 3" not in rows
 
 
 def test_crash_keeps_only_the_disk_and_a_new_entry_replaces_the_end_of_a_log(open_page, store):

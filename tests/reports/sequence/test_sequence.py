@@ -7,6 +7,7 @@ import pytest
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.reports.sequence import threads
 from chaosctl.reports.sequence.diagram import ROWS
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.steps import Arrow, Rank
@@ -86,14 +87,37 @@ FIGURES = {
         "acceptor-2 restart",
     ],
     "paxos/duel": [
-        r"n5>\S+ prepare 1.n5",
-        r"\S+>n5 promise 1.n5",
-        r"\S+>n4 refused 1.n4",
-        r"n5>\S+ accept 1.n5, value 5",
-        r"\S+>n5 accepted 1.n5",
-        r"\S+>n4 promise 2.n4, has accepted 5 in 1.n5",
-        "n5 sees value 5 chosen",
-        r"n4>\S+ accept 2.n4, value 5",
+        "n1>n2,n3 prepare 1.n1",
+        "n3>n1,n2 prepare 1.n3",
+        "n3>n1,n2 accept 1.n3, value 3",
+        "n2,n3>n1 refused 1.n1, promised 1.n3",
+        "n3 sees value 3 chosen",
+        "n2,n3>n1 promise 2.n1, has accepted 3 in 1.n3",
+        "n1>n2,n3 accept 2.n1, value 3",
+    ],
+    "eventual/partition": [
+        "A partition",
+        "n3,n4,n5 has key 0",
+        "n1,n2 has key 0",
+        "The partition heals",
+        "n.>n1 hand back key/0",
+        "n1 has key 0",
+    ],
+    "txn-store/lost-update": [
+        "client>n2 read key 0, append 1 to key 0",
+        "client>n3 read key 0, append 2 to key 0",
+        "n2>client ok: key 0 is empty",
+        "n3>client ok: key 0 is empty",
+        r"n1>client ok: key 0 is \[2\]",
+        "snapshot-isolation: lost-update",
+    ],
+    "raft/old-term-commit": [
+        "n5 leads term 2",
+        "n1 leads term 3",
+        "n3>n1 appended yes, index 2",
+        "n1 commits entry 2 of term 1",
+        "n5 leads term 4",
+        "n5 log ends with entry 2 of term 2",
     ],
     "paxos/minority-partition": [".* prepare", ".* accept ", ".* chosen", "A partition", r"n.>\S*!n3,!n4,!n5 prepare"],
     "orders/partition": [
@@ -231,6 +255,43 @@ def test_paxos_with_a_crash_shows_the_ballot_that_chose_the_value(simulated, whe
     number, node = next(row.fields["ballot"] for row in run.recording.events if row.event == "chosen_seen")
     phases = re.findall(rf"(prepare|promise|accept|accepted) {number}\.{node}", " ".join(rows_as_text(run)))
     assert list(dict.fromkeys(phases)) == ["prepare", "promise", "accept", "accepted"]
+
+
+PROPOSERS = """
+name = "proposers"
+duration = "100ms"
+seed = {seed}
+system = {{ pattern = "paxos", nodes = {nodes} }}
+workload = {{ clients = {nodes} }}
+"""
+
+
+@pytest.mark.parametrize(("nodes", "seed"), [(2, 1), (3, 1), (3, 2), (5, 1)])
+def test_paxos_shows_a_competing_ballot_and_every_ballot_that_a_row_names(simulated, nodes, seed):
+    run = simulated(PROPOSERS.format(nodes=nodes, seed=seed))
+    text = " ".join(rows_as_text(run))
+    prepared = set(re.findall(r"prepare (\d+\.n\d)", text))
+    assert len({ballot.partition(".")[2] for ballot in prepared}) > 1
+    assert set(re.findall(r"\d+\.n\d", text)) == prepared
+    assert re.search("sees value . chosen", text)
+
+
+BUSY_SHOP = """
+name = "busy-shop"
+duration = "900ms"
+system = { pattern = "orders", nodes = 3 }
+workload = { clients = 3 }
+faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "50ms", duration = "800ms" }]
+"""
+
+
+def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simulated, monkeypatch):
+    """Without a rate, something arrives in every instant in which a timer fires."""
+    monkeypatch.setattr(threads, "MAX_ROWS", 4000)
+    lines = rows_as_text(simulated(BUSY_SHOP))
+    order = next(match[1] for line in lines if (match := re.match(r"n.>!n. \w+, order (\d+) \([45] times", line)))
+    after = lines[lines.index("The partition heals") :]
+    assert any(re.match(rf"n. order {order} is (filled|refused)", line) for line in after)
 
 
 NEEDS = {

@@ -261,7 +261,13 @@
           group.setAttribute("role", "button");
           group.onclick = () => this.open(row);
           group.onkeydown = (event) => ["Enter", " "].includes(event.key) && (event.preventDefault(), this.open(row));
-        } else if (!isFold(row)) group.onclick = () => this.stepTo(row);
+        } else if (!isFold(row)) {
+          // The words of a client's row are a link to its operation. The rest of the row steps, as every row does.
+          const isOfClient = [...(row.senders ?? []), ...row.on].some((at) => lifelines[at].is_client);
+          const isLink = isOfClient && row.operation !== undefined && Boolean(this.root.dataset.log);
+          group.classList.toggle("link", isLink);
+          group.onclick = ({ target }) => (isLink && target.matches(".words") ? this.showOperation(row.operation) : this.stepTo(row));
+        }
         return [row, group];
       }));
       frame.replaceChildren(element("div", { class: "sheet", style: `width: ${width}px` },
