@@ -126,6 +126,16 @@ def test_register_can_have_an_initial_value(check):
     assert check(read, "--initial", "0").code == PASS
 
 
+@pytest.mark.parametrize(("values", "model"), [(("{0 5, 1 5}", "{0 4, 1 6}"), "bank"), (("[1]", "[1 2]"), "set")])
+def test_only_reads_of_collections_need_a_model(check, values, model):
+    read = "{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :read :value %s}\n"
+    history = "".join(read % value for value in values)
+    code, output = check(history)
+    assert code == BAD_INPUT
+    assert model in output.partition("Choose with --model: ")[2]
+    assert model != "bank" or check(history, "--model", "bank").code != FAIL
+
+
 def test_history_without_ok_is_unknown(check):
     code, output = check(edn_history(("write", 1, "info"), ("read", "nil", "info")))
     assert (code, output.split()[0]) == (UNKNOWN, "UNKNOWN")

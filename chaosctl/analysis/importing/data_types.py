@@ -170,7 +170,7 @@ EXPECTED_VALUES = {
 def choose_data_type(path: Path, calls: list[Call], requested: str | None, checks: Sequence[str]) -> str:
     """Return the `requested` data type, or else the first one that fits the calls and supports `checks`.
 
-    Raises BadInput if none fits, or the requested one does not.
+    Raises BadInput if none fits, the requested one does not, or nothing tells several apart.
     """
     operations = {call.invoked.f for call in calls}
     fitting_types = [
@@ -180,6 +180,11 @@ def choose_data_type(path: Path, calls: list[Call], requested: str | None, check
     types_with_checks = [name for name in likely_types if set(checks) <= set(DATA_TYPES[name].checks)]
     # If no type supports the checks, we still guess one, so that the error below can name it.
     best_guess = next(iter(types_with_checks + likely_types), None)
+
+    reads_collections = operations == {"read"} and any(isinstance(call.result, dict | list) for call in calls)
+    if requested is None and reads_collections and len(types_with_checks) > 1:
+        # Any value fits a register. Only the operations that change it would tell it from a bank or a set.
+        raise BadInput(f"{path}: the history has only reads. Choose with --model: {', '.join(types_with_checks)}.")
 
     name = requested or best_guess
     if name is None:
