@@ -42,13 +42,13 @@ databases: $(VENV)/.developer servers  ## The transaction experiments on Postgre
 	$(BIN)/python -m tests.services.backends.databases
 
 findings: $(VENV)/.developer  ## Reproduce bugs of the installed servers, of applications and of client libraries. ONLY=redis selects some.
-	$(BIN)/python docs/write_findings.py $(ONLY); servers=$$?; \
-		$(BIN)/python docs/write_application_findings.py $(ONLY) && exit $$servers
+	$(BIN)/python scripts/write_findings.py $(ONLY); servers=$$?; \
+		$(BIN)/python scripts/write_application_findings.py $(ONLY) && exit $$servers
 
 docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs/ and results/ up to date.
-	$(BIN)/python docs/write_reference.py
-	$(BIN)/python docs/write_tables.py
-	$(BIN)/python docs/draw_report.py
+	$(BIN)/python scripts/write_reference.py
+	$(BIN)/python scripts/write_tables.py
+	$(BIN)/python scripts/draw_report.py
 
 .PHONY: baselines
 baselines: $(VENV)/.developer  ## Saves every committed baseline again. Read the diff before you commit it.

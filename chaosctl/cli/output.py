@@ -1,7 +1,7 @@
 """Where commands write their results: standard output, HTML files, and GitHub Actions.
 
-`--json` prints one object per line, as specified in docs/commands.schema.json. The report of a run has its own schema,
-docs/report.schema.json.
+`--json` prints one object per line, as specified in schemas/commands.schema.json. The report of a run has its own
+schema, schemas/report.schema.json.
 
 In GitHub Actions, an *annotation* is a line of output such as `::error file=raft.toml,line=3::...`, which GitHub shows
 at that line of the file. The *job summary* is Markdown that GitHub shows on the page of the workflow run.

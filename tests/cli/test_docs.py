@@ -1,8 +1,8 @@
 """README and docs/: commands run as a page says, outputs and tables are up to date, links lead somewhere.
 
-A page may show the output of a command, as text or as a table (docs/write_tables.py). Of such an output, `written` is
-what the page says, and `today()` is what the command prints now. `make conformance` sets IS_FULL, and then runs every
-command as written. CI shortens the slow ones.
+A page may show the output of a command, as text or as a table (scripts/write_tables.py). Of such an output, `written`
+is what the page says, and `today()` is what the command prints now. `make conformance` sets IS_FULL, and then runs
+every command as written. CI shortens the slow ones.
 """
 
 import re
@@ -26,7 +26,7 @@ from chaosctl.support.errors import ExitCode
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
 from tests.conftest import IS_FULL
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "docs"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
 import write_application_findings
 import write_findings
@@ -47,7 +47,7 @@ IN_REAL_TIME = [pytest.mark.processes, pytest.mark.timeout(3600)]
 """Marks for running a page's commands as written. The comparisons of real servers can take more than 15 minutes."""
 FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
 """The name and the content of a file that a page asks its reader to create."""
-HOW_TO_UPDATE = "python docs/write_tables.py brings the page up to date"
+HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
 ENGLISH_PAGE_COUNT = 12
@@ -274,7 +274,9 @@ def test_the_reference_explains_a_key_once():
 
 
 def test_the_reference_is_up_to_date():
-    assert (DOCS / "reference.md").read_text("utf-8") == write_reference.reference(), "python docs/write_reference.py"
+    assert (DOCS / "reference.md").read_text("utf-8") == write_reference.reference(), (
+        "python scripts/write_reference.py"
+    )
 
 
 def test_findings_in_applications_have_valid_files_and_a_row():

@@ -1,4 +1,4 @@
-"""The output of `--json` matches docs/commands.schema.json."""
+"""The output of `--json` matches schemas/commands.schema.json."""
 
 import json
 from pathlib import Path
@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import COMMANDS, app
 from tests.conftest import SHORT_PAXOS
 
-SCHEMA = json.loads((Path(__file__).parents[2] / "docs" / "commands.schema.json").read_text(encoding="utf-8"))
+SCHEMA = json.loads((Path(__file__).parents[2] / "schemas" / "commands.schema.json").read_text(encoding="utf-8"))
 COMMANDS_WITH_REPORT = {"run", "report", "test"}
 """Commands that print a run's report, which report.schema.json describes."""
 

@@ -1,6 +1,6 @@
 """The picture of a report in the README is up to date.
 
-docs/draw_report.py runs an experiment, saves its HTML report as a sample, and takes a screenshot of that sample.
+scripts/draw_report.py runs an experiment, saves its HTML report as a sample, and takes a screenshot of that sample.
 Pixels depend on the fonts of a machine, so the test compares the words of the saved sample with those of a new one.
 """
 
@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 # docs/ holds scripts and is not a package.
-sys.path.insert(0, str(Path(__file__).parents[2] / "docs"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
 import draw_report
 
@@ -22,7 +22,7 @@ def test_picture_is_current():
     current = summary_words(draw_report.sample())
 
     assert "FAIL" in pictured
-    assert pictured == current, "the picture is stale: python docs/draw_report.py"
+    assert pictured == current, "the picture is stale: python scripts/draw_report.py"
 
 
 def summary_words(html: str) -> list[str]:

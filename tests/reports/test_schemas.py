@@ -16,7 +16,7 @@ from chaosctl.runner.catalogue import catalogue
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
 
-DOCS = Path(__file__).parents[2] / "docs"
+SCHEMAS = Path(__file__).parents[2] / "schemas"
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +34,7 @@ def test_built_in_experiments_match_the_schema(validator):
 
 @pytest.mark.parametrize("example", ["kvd/kvd", "shop/compose", "findings/gitea/gitea"])
 def test_examples_match_the_schema(example, validator):
-    validator.validate(tomli.loads((DOCS.parent / f"examples/{example}.toml").read_text(encoding="utf-8")))
+    validator.validate(tomli.loads((SCHEMAS.parent / f"examples/{example}.toml").read_text(encoding="utf-8")))
 
 
 @pytest.mark.parametrize(
@@ -72,8 +72,8 @@ def test_new_prints_the_schema():
 
 
 def test_report_matches_the_published_schema(store):
-    published = json.loads((DOCS / "report.schema.json").read_text(encoding="utf-8"))
-    assert published == json.loads(json.dumps(document.schema())), "python docs/write_reference.py writes it anew"
+    published = json.loads((SCHEMAS / "report.schema.json").read_text(encoding="utf-8"))
+    assert published == json.loads(json.dumps(document.schema())), "python scripts/write_reference.py writes it anew"
     validator = jsonschema.Draft202012Validator(published)
     run_json = {"mechanism": "message", "versions": {}, "machine": {}, "experiment": "by-hand"}
     for run in (store(*failed_run(), **run_json), store(RunBuilder(), None, **run_json)):

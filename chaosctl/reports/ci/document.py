@@ -84,5 +84,5 @@ def as_json(run: StoredRun) -> dict[str, Any]:
 
 
 def schema() -> dict[str, Any]:
-    """Return the JSON Schema that docs/report.schema.json publishes."""
+    """Return the JSON Schema that schemas/report.schema.json publishes."""
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **msgspec.json.schema(Report)}

@@ -1,6 +1,6 @@
 """Write results/sample.html, a report to look at, and docs/report.png, its picture in the README.
 
-    python docs/draw_report.py
+    python scripts/draw_report.py
 
 It needs Chromium (`make browser`).
 """

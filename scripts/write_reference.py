@@ -1,6 +1,6 @@
 """Write the parts of the documentation that come from the program: reference.md and report.schema.json.
 
-    python docs/write_reference.py
+    python scripts/write_reference.py
 
 Tests fail if these files are out of date.
 """
@@ -23,7 +23,7 @@ from chaosctl.faults.link_faults import LinkFault
 from chaosctl.reports.ci import document
 from chaosctl.runner.catalogue import catalogue, load_fault
 
-DOCS = Path(__file__).parent
+ROOT = Path(__file__).parents[1]
 TABLES: dict[str, type[BaseModel]] = {
     "The main table": model.Experiment,
     "`[system]`": model.SystemTable,
@@ -50,7 +50,7 @@ CATALOGUE_COLUMNS = {
 }
 INTRODUCTION = """# Reference
 
-<!-- Written by docs/write_reference.py. -->
+<!-- Written by scripts/write_reference.py. -->
 
 `chaosctl new my-test --pattern raft-election` writes an experiment file with comments. `chaosctl list patterns
 raft-election` shows all about one name of this page. `chaosctl new --schema` prints a JSON Schema for editors.
@@ -161,9 +161,8 @@ def _cell(value: Any) -> str:
 
 def _services() -> str:
     """Return the hand-written sections on HTTP APIs and system descriptions, with the example as it is now."""
-    docs = Path(__file__).parent
-    example = (docs.parent / "examples/redis/replicated.py").read_text("utf-8")
-    return (docs / "reference-services.md.in").read_text("utf-8").replace("EXAMPLE\n", example)
+    example = (ROOT / "examples/redis/replicated.py").read_text("utf-8")
+    return (ROOT / "scripts" / "reference-services.md.in").read_text("utf-8").replace("EXAMPLE\n", example)
 
 
 def _prose(thing: Any) -> list[str]:
@@ -172,9 +171,9 @@ def _prose(thing: Any) -> list[str]:
 
 def main() -> None:
     """Write the files."""
-    (DOCS / "reference.md").write_text(reference(), encoding="utf-8")
+    (ROOT / "docs" / "reference.md").write_text(reference(), encoding="utf-8")
     schema = json.dumps(document.schema(), indent=2) + "\n"
-    (DOCS / "report.schema.json").write_text(schema, encoding="utf-8")
+    (ROOT / "schemas" / "report.schema.json").write_text(schema, encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Update the tables and command outputs in the documentation by running the commands that the pages show.
 
-    python docs/write_tables.py             # everything: a few minutes
-    python docs/write_tables.py elections   # only commands that contain this word
+    python scripts/write_tables.py             # everything: a few minutes
+    python scripts/write_tables.py elections   # only commands that contain this word
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
 `label | metric/phase/slice`. The command names each metric with `--metric`, so that a reader sees the same.

@@ -1,7 +1,7 @@
 """Reproduce published findings about real systems, and write them into the table of docs/results.md.
 
-    python docs/write_findings.py          # every experiment with a `source` whose servers are installed
-    python docs/write_findings.py redis    # only those whose names contain this word
+    python scripts/write_findings.py          # every experiment with a `source` whose servers are installed
+    python scripts/write_findings.py redis    # only those whose names contain this word
 
 Each is run once, and then its control. A row is written as soon as both have ended as their files expect.
 """

@@ -1,7 +1,7 @@
 """Repeat the bugs in examples/findings/findings.toml, and write them into the second table of docs/results.md.
 
-    python docs/write_application_findings.py          # all
-    python docs/write_application_findings.py celery   # only those whose names contain this word
+    python scripts/write_application_findings.py          # all
+    python scripts/write_application_findings.py celery   # only those whose names contain this word
 
 Each version is installed into a folder of its own below .venv: with pip, with npm, or from conda-forge with micromamba.
 """
