@@ -168,7 +168,7 @@ def test_live_display_shows_leader_and_partitions(program):
 def test_command_paths_are_relative_to_the_experiment(program):
     folder = program.folder / "mine"
     folder.mkdir()
-    (folder / "node.py").write_bytes(Path(__file__).parents[2].joinpath("examples", "echo.py").read_bytes())
+    (folder / "node.py").write_bytes(Path(__file__).parents[2].joinpath("examples", "echo", "echo.py").read_bytes())
     program.write(echo_experiment("correct", command=[sys.executable, "node.py"]), "mine/it.toml")
     assert program.run("run", "--quiet", "mine/it.toml").returncode == 0
     (folder / "node.py").rename(program.folder / "node.py")

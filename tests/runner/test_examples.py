@@ -15,7 +15,7 @@ from tests.conftest import IS_FULL, is_as_expected
 from tests.runner.whole_program import Program
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
-FOLDERS = (".", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "services")
+FOLDERS = ("echo", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "services")
 EXPERIMENT_FILES = sorted(path for folder in FOLDERS for path in (EXAMPLES / folder).glob("*.toml"))
 GUIDE = (EXAMPLES.parent / "docs" / "maelstrom-node.md").read_text("utf-8")
 
@@ -26,7 +26,7 @@ CHALLENGES = dict(sorted(DOCUMENTED_CHALLENGES, key=lambda challenge: "--nemesis
 PROGRAMS = [
     (workload, path)
     for workload in CHALLENGES
-    for path in sorted(EXAMPLES.glob("echo*.*" if workload == "echo" else f"{workload}/*"))
+    for path in sorted(EXAMPLES.glob(f"{workload}/*"))
     if path.suffix in (".py", ".js")
 ]
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A node that speaks the Maelstrom protocol and returns each message. It needs only the standard library.
 
-    chaosctl run examples/echo.toml
+    chaosctl run examples/echo/echo.toml
 
 A node reads and writes one JSON message per line on stdin and stdout. chaosctl saves its output on stderr in the run
 folder (nodes/n1/stderr.log).

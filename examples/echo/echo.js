@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 // A node that speaks the Maelstrom protocol and returns each message. It needs no package.
 //
-//     chaosctl run examples/echo-js.toml
+//     chaosctl run examples/echo/echo-js.toml
 //
 // It reads and writes one JSON message per line. Output on stderr is in nodes/n1/stderr.log of the run folder.
 "use strict";
