@@ -358,13 +358,7 @@ def _early_calls(recording: Recording, scene: Scene) -> list[Call]:
 
 def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], victim: Thread) -> list[Call]:
     """Return the operations to follow besides the evidence and the victim, the most important first."""
-    nodes = set(recording.info.nodes)
-    requests: defaultdict[Thread, set[str]] = defaultdict(set)  # The types that nodes sent each other for a thread.
-    hit: set[Thread] = set()
-    for message in _requests_between_nodes(recording, scene):
-        requests[message.thread].add(message.row.type)
-        hit.update([message.thread] if message.faults or message.lost_because else [])
-
+    requests, hit = _requests_by_thread(recording, scene)
     eventful = {event.thread for event in scene.events if event.row.event in scene.shown_events}
 
     def most_telling(calls: Sequence[Call], hit: set[Thread]) -> list[Call]:
@@ -401,7 +395,7 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
 
     # An exchange that few operations cause is no routine. Its first run settles something, as a ballot of Paxos does.
     counts = Counter(name for call in early for name in requests[call.invoked.index])
-    shown = {name for name, count in counts.items() if count > len(nodes)}
+    shown = {name for name, count in counts.items() if count > len(recording.info.nodes)}
     if victim is None:
         shown &= set().union(*(requests[call.invoked.index] for call in served))
     normal = most_telling(early, set())
@@ -411,6 +405,16 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     if takeover:  # Beside an election and two operations, only a short one has room.
         unserved = sorted(unserved[:MAX_CANDIDATES], key=lambda call: len(requests[call.invoked.index]))[:1]
     return [*normal, *served, *most_telling(unserved, hit)] or during[:1]
+
+
+def _requests_by_thread(recording: Recording, scene: Scene) -> tuple[defaultdict[Thread, set[str]], set[Thread]]:
+    """Return the types that nodes sent each other for each thread, and the threads that a fault or a loss hit."""
+    requests: defaultdict[Thread, set[str]] = defaultdict(set)
+    hit: set[Thread] = set()
+    for message in _requests_between_nodes(recording, scene):
+        requests[message.thread].add(message.row.type)
+        hit.update([message.thread] if message.faults or message.lost_because else [])
+    return requests, hit
 
 
 def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list[Call]:
