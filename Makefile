@@ -13,7 +13,7 @@ CONFORMANCE := PATH="$(CURDIR)/$(BIN):$$PATH" CHAOSCTL_CONFORMANCE=1 $(BIN)/pyte
 REAL_TIME_AT_ONCE := 6
 # CI overrides this to include the `thorough` tests.
 TESTS := not thorough and not conformance
-PYTHONS := python3.12 python3.13
+PYTHONS := python3.12 python3.13 python3.14
 BLIND := --seeds 1000 --seconds 20
 SIZE := normal
 MUTANTS := --seed 1 --count 50
