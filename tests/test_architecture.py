@@ -1,10 +1,13 @@
 """Structural rules of the source code: layering, import cycles, docstrings, and what each pattern must include."""
 
 import ast
+import re
+import sys
 import tomllib
 from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
+from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
@@ -101,6 +104,21 @@ def test_no_import_cycles() -> None:
             parent, _, _ = name.rpartition(".")
             graph.add(importer, name if name in modules else parent)
     graph.prepare()  # Raises CycleError, which lists the cycle.
+
+
+def test_every_import_is_a_declared_dependency() -> None:
+    """A package that only comes with another one may leave with its next version. Users do not install `dev`."""
+
+    def normal(requirement: str) -> str:
+        return re.split(r"[^\w-]", requirement)[0].lower().replace("_", "-")
+
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+    extras = [each for extra, listed in project["optional-dependencies"].items() if extra != "dev" for each in listed]
+    declared = set(map(normal, [*project["dependencies"], *extras]))
+    imported = {name.partition(".")[0] for tree in parse_modules().values() for name in imported_names(tree)}
+    providers = packages_distributions()
+    foreign = imported - sys.stdlib_module_names - {"chaosctl"}
+    assert {name for name in foreign if declared.isdisjoint(map(normal, providers.get(name, [name])))} == set()
 
 
 def called_name(call: ast.Call) -> str:
