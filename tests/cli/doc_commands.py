@@ -28,7 +28,6 @@ NOT_RUN = {
     "pip install .": INSTALLS,
     "pip install '.[cluster]'": INSTALLS,
     "pip install '.[compose]'": INSTALLS,
-    "pip install 'psycopg[binary]'": INSTALLS,
     "pip install ./chaosctl-*.whl": INSTALLS,
     "pip wheel --no-deps .": INSTALLS,
     "pip install mfusepy": INSTALLS,

@@ -35,7 +35,8 @@ import write_tables
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
-PAGES = sorted(DOCS.glob("*.md"))
+PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"})
+INDEXES = [DOCS / "README.md", ROOT / "examples" / "README.md"]
 ALL_PAGES = [ROOT / "README.md", *PAGES]
 WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "tickets.toml", "locked.toml", "compose.yaml")
 OUTPUTS = [output for page in ALL_PAGES for output in write_tables.shown(page)]
@@ -51,19 +52,26 @@ HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
 ENGLISH_PAGE_COUNT = 12
-MAX_WORDS = 10_350
+MAX_WORDS = 10_600
 """The budget for all English pages together, so that a newcomer can read them in one sitting."""
 
 
 # Links, size and translation.
 
 
-@pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", ALL_PAGES + INDEXES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_links_resolve(page):
     for file, anchor in LINK.findall(page.read_text("utf-8")):
         target = page.parent / file if file else page
         assert target.exists()
         assert not anchor or anchor in _anchors(target)
+
+
+@pytest.mark.parametrize("index", INDEXES, ids=lambda index: index.parent.name)
+def test_index_names_all_that_its_folder_has(index):
+    linked = {file for file, _ in LINK.findall(index.read_text("utf-8"))}
+    entries = [path for path in index.parent.iterdir() if path != index and path.suffix != ".png"]
+    assert {path.name for path in entries if not path.name.startswith((".", "__"))} <= linked
 
 
 def _anchors(page):
