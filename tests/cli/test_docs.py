@@ -1,8 +1,8 @@
 """README and docs/: commands run as a page says, outputs and tables are up to date, links lead somewhere.
 
-A page may show the output of a command, as text or as a table (docs/write_tables.py). Of such an output, `written` is
-what the page says, and `today()` is what the command prints now. `make conformance` sets IS_FULL, and then runs every
-command as written. CI shortens the slow ones.
+A page may show the output of a command, as text or as a table (scripts/write_tables.py). Of such an output, `written`
+is what the page says, and `today()` is what the command prints now. `make conformance` sets IS_FULL, and then runs
+every command as written. CI shortens the slow ones.
 """
 
 import re
@@ -26,7 +26,7 @@ from chaosctl.support.errors import ExitCode
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
 from tests.conftest import IS_FULL
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "docs"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
 import write_application_findings
 import write_findings
@@ -35,7 +35,8 @@ import write_tables
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
-PAGES = sorted(DOCS.glob("*.md"))
+PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"})
+INDEXES = [DOCS / "README.md", ROOT / "examples" / "README.md"]
 ALL_PAGES = [ROOT / "README.md", *PAGES]
 WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "tickets.toml", "locked.toml", "compose.yaml")
 OUTPUTS = [output for page in ALL_PAGES for output in write_tables.shown(page)]
@@ -47,23 +48,30 @@ IN_REAL_TIME = [pytest.mark.processes, pytest.mark.timeout(3600)]
 """Marks for running a page's commands as written. The comparisons of real servers can take more than 15 minutes."""
 FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
 """The name and the content of a file that a page asks its reader to create."""
-HOW_TO_UPDATE = "python docs/write_tables.py brings the page up to date"
+HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
 ENGLISH_PAGE_COUNT = 12
-MAX_WORDS = 10_350
+MAX_WORDS = 10_600
 """The budget for all English pages together, so that a newcomer can read them in one sitting."""
 
 
 # Links, size and translation.
 
 
-@pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", ALL_PAGES + INDEXES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_links_resolve(page):
     for file, anchor in LINK.findall(page.read_text("utf-8")):
         target = page.parent / file if file else page
         assert target.exists()
         assert not anchor or anchor in _anchors(target)
+
+
+@pytest.mark.parametrize("index", INDEXES, ids=lambda index: index.parent.name)
+def test_index_names_all_that_its_folder_has(index):
+    linked = {file for file, _ in LINK.findall(index.read_text("utf-8"))}
+    entries = [path for path in index.parent.iterdir() if path != index and path.suffix != ".png"]
+    assert {path.name for path in entries if not path.name.startswith((".", "__"))} <= linked
 
 
 def _anchors(page):
@@ -274,7 +282,9 @@ def test_the_reference_explains_a_key_once():
 
 
 def test_the_reference_is_up_to_date():
-    assert (DOCS / "reference.md").read_text("utf-8") == write_reference.reference(), "python docs/write_reference.py"
+    assert (DOCS / "reference.md").read_text("utf-8") == write_reference.reference(), (
+        "python scripts/write_reference.py"
+    )
 
 
 def test_findings_in_applications_have_valid_files_and_a_row():
