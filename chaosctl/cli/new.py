@@ -9,8 +9,8 @@ from typing import Annotated
 import typer
 
 from chaosctl.cli.output import print_json
-from chaosctl.experiment.compose.project import find_compose_file
-from chaosctl.experiment.compose.starter import STARTER_ADVICE, STARTER_FILE, compose_starter
+from chaosctl.experiment.compose.project import find_compose_files
+from chaosctl.experiment.compose.starter import STARTER_ADVICE, compose_starter
 from chaosctl.experiment.starter import EXAMPLES, starter
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.schema import schema
@@ -18,7 +18,7 @@ from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import catalogue, load_workload
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import BadInput
-from chaosctl.support.text import safe_name
+from chaosctl.support.text import safe_name, shell_argument
 
 USAGE_EXAMPLES = """\
   chaosctl new service                 an HTTP service with three nodes
@@ -32,6 +32,9 @@ def new(
     *,
     pattern: Annotated[
         str | None, typer.Option("--pattern", "-p", metavar="NAME", help="Pattern to test. See: chaosctl list patterns")
+    ] = None,
+    compose: Annotated[
+        Path | None, typer.Option("--compose", metavar="FILE", help="For application: the Compose file to test.")
     ] = None,
     print_schema: Annotated[
         bool, typer.Option("--schema", help="Print the JSON Schema of experiment files for your editor.")
@@ -51,13 +54,15 @@ def new(
         return
     if name is None:
         raise BadInput(f"Choose what to write:\n{USAGE_EXAMPLES}")
+    if compose is not None and (name != "application" or pattern is not None):
+        raise BadInput(f"--compose needs application: chaosctl new application --compose {shell_argument(compose)}")
 
     if pattern is not None:
         path = Path(name if name.endswith(".toml") else f"{name}.toml")
         files = {path: _experiment_text(path, pattern)}
         advice = f"Next: chaosctl run {shlex.quote(str(path))}"
-    elif name == "application" and (compose_file := find_compose_file(Path())):
-        files = {Path(STARTER_FILE): compose_starter(compose_file)}
+    elif name == "application" and (compose_file := compose or _only_compose_file()):
+        files = compose_starter(compose_file)
         advice = STARTER_ADVICE
     elif name in EXAMPLES:
         files = EXAMPLES[name].read()
@@ -71,6 +76,15 @@ def new(
         print_json({"files": file_names})
     else:
         typer.echo(f"Wrote {', '.join(file_names)}.\n{advice}")
+
+
+def _only_compose_file() -> Path | None:
+    """Return the Compose file of the current folder, if it has one. Raises BadInput if it has several."""
+    files = find_compose_files(Path())
+    if len(files) > 1:
+        commands = (f"\n  chaosctl new application --compose {shell_argument(file)}" for file in files)
+        raise BadInput(f"This folder has several Compose files. Choose the one for development:{''.join(commands)}")
+    return files[0] if files else None
 
 
 def _experiment_text(path: Path, pattern_name: str) -> str:

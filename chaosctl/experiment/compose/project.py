@@ -19,6 +19,12 @@ from chaosctl.support.errors import BadInput, MissingRequirement
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 """The files that Compose finds by itself, in its order."""
 
+OVERRIDE_FILES = tuple(name.replace(".", ".override.") for name in DEFAULT_FILES)
+"""Compose adds the first of these to a file that it has found by itself."""
+
+COMPOSE_CONTENT = re.compile(r"^services:\s*(#.*\n\s*)*[^-#\s]|^include:", re.MULTILINE)
+"""Other tools have the key `services` too, but for a list."""
+
 CONFIG_TIMEOUT_S = 60
 
 MAX_QUOTED_FILE_BYTES = 64 * 1024
@@ -76,6 +82,12 @@ class ComposeService(msgspec.Struct, frozen=True):
         return list(dict.fromkeys(ports))
 
     @property
+    def exposed_ports(self) -> list[int]:
+        """The single TCP ports in `expose`."""
+        texts = (str(port).removesuffix("/tcp") for port in self.settings.get("expose", ()))
+        return [int(text) for text in texts if text.isdecimal()]
+
+    @property
     def host_names(self) -> list[str]:
         """The names under which other containers reach this one."""
         names = [self.name, self.settings.get("container_name"), self.settings.get("hostname")]
@@ -96,6 +108,14 @@ class ComposeService(msgspec.Struct, frozen=True):
                 return value
         return ""
 
+    def mentions(self, other: "ComposeService") -> bool:
+        """Return whether the variables or the command have another service's name, as a host or as a word by itself."""
+        text = " ".join([*self.environment.values(), *self.command])
+        names = "|".join(map(re.escape, other.host_names))
+        # "db" is in "postgresql://db/shop", "app@db" and "db:5432", not in "mydb:5432" or "//db.example.com".
+        is_host = re.search(rf"(//|@)({names})(?![\w.@-])|(?<![\w.-])({names}):\d", text)
+        return bool(is_host) or any(name in self.environment.values() for name in other.host_names)
+
     def read_mounted_file(self, path_in_container: str) -> str:
         """Return the text of a file that the container gets from this machine, or "" if it is no such file."""
         path = Path(path_in_container)
@@ -109,6 +129,7 @@ class ComposeProject(msgspec.Struct, frozen=True):
     """The services that `docker compose up` would start, and the rest of the file."""
 
     services: dict[str, ComposeService]
+    """In the order of the files."""
     settings: Settings
 
     def secret_texts(self) -> dict[str, str]:
@@ -123,16 +144,32 @@ def is_compose_file(file: Path) -> bool:
     return file.suffix in (".yaml", ".yml")
 
 
-def find_compose_file(folder: Path) -> Path | None:
-    """Return the file that Compose would use in a folder, if there is one."""
-    return next((folder / name for name in DEFAULT_FILES if (folder / name).is_file()), None)
+def find_compose_files(folder: Path) -> list[Path]:
+    """Return the file that Compose would use in a folder. Without one, return all there, or else in its subfolders."""
+    if default_file := _first_existing(folder, DEFAULT_FILES):
+        return [default_file]
+
+    def is_project(file: Path) -> bool:
+        is_own_file = is_compose_file(file) and not file.name.startswith(".") and ".override." not in file.name
+        return is_own_file and bool(COMPOSE_CONTENT.search(_read_small_file(file)))
+
+    return sorted(filter(is_project, folder.glob("*"))) or sorted(filter(is_project, folder.glob("[!.]*/*compose*")))
+
+
+def override_file_of(file: Path) -> Path | None:
+    """Return the file that a plain `docker compose up` would read in addition to this one."""
+    return _first_existing(file.parent, OVERRIDE_FILES) if file.name in DEFAULT_FILES else None
+
+
+def with_override_file(files: Sequence[Path]) -> list[Path]:
+    """Return the files that we read. A list of several is taken as it is, like several `--file` of Compose."""
+    override = override_file_of(files[0]) if len(files) == 1 else None
+    return [*files, override] if override else list(files)
 
 
 def read_project(files: Sequence[Path], variables: Mapping[str, str]) -> ComposeProject:
     """Have Compose read its files, with more environment variables. Raises BadInput or MissingRequirement."""
-    if len(files) == 1 and files[0].name in DEFAULT_FILES:  # `docker compose up` would also read its override file.
-        overrides = [files[0].with_suffix(f".override{suffix}") for suffix in (".yaml", ".yml")]
-        files = [*files, *[file for file in overrides if file.is_file()][:1]]
+    files = with_override_file(files)
     # Compose writes each dollar sign twice, so that its output is a valid file again.
     settings = json.loads(_run_config(files, variables, "--format", "json").replace("$$", "$"))
 
@@ -141,11 +178,25 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str]) -> Compose
             value = re.search(rf"^{re.escape(name)}=(.*)", _run_config(files, variables, "--environment"), re.MULTILINE)
             definition["content"] = {**os.environ, **variables}.get(name, value[1] if value else "")
 
-    services = {
-        name: ComposeService(name, service, list(_mounts(service, settings)))
-        for name, service in settings.pop("services", {}).items()
-    }
-    return ComposeProject({name: service for name, service in services.items() if service.replicas}, settings)
+    definitions = settings.pop("services", {})
+    texts = [_read_small_file(file) for file in files]
+    services = [
+        ComposeService(name, definitions[name], list(_mounts(definitions[name], settings)))
+        for name in sorted(definitions, key=lambda name: _place_of(name, texts))
+    ]
+    return ComposeProject({service.name: service for service in services if service.replicas}, settings)
+
+
+def _first_existing(folder: Path, names: Sequence[str]) -> Path | None:
+    return next((folder / name for name in names if (folder / name).is_file()), None)
+
+
+def _place_of(service: str, texts: Sequence[str]) -> tuple[int, int]:
+    """Return the number of the file that defines a service, and the offset in it. Compose prints them by name."""
+    for number, text in enumerate(texts):
+        if keys := list(re.finditer(rf"""^([ \t]+)["']?{re.escape(service)}["']?:""", text, re.MULTILINE)):
+            return number, min(keys, key=lambda key: len(key[1])).start()  # Deeper keys are those of `depends_on`.
+    return len(texts), 0
 
 
 def _run_config(files: Sequence[Path], variables: Mapping[str, str], *arguments: str) -> str:

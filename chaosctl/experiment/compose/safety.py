@@ -1,13 +1,15 @@
 """Finds the settings with which a container could touch real data on this machine. chaosctl does not start those."""
 
+import json
 import os
 import re
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Mount
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Mount, Settings
 
 HOST_KEYS = ("network_mode", "pid", "ipc")
 """With these keys, a container can join the namespace of this machine or of another container."""
@@ -25,28 +27,69 @@ With others, a container could reach this machine (SYS_ADMIN), or undo the netwo
 """
 
 
-def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterator[str]:
-    """Yield the settings that reach beyond the containers and volumes which chaosctl creates: "has `devices`"."""
-    settings = service.settings
-    for key in HOST_KEYS:
-        if re.match("host|container:|service:", settings.get(key, "")):
-            yield f"has `{key}: {settings[key]}`"
-    yield from (f"has `{key}`" for key in PRIVILEGE_KEYS if settings.get(key))
-    yield from (
-        f"has `cap_add: {name}`" for name in settings.get("cap_add", ()) if not HARMLESS_CAPABILITY.fullmatch(name)
-    )
-    # This option lets a container write to /proc/sys, and so start programs on this machine.
-    yield from (f"has `security_opt: {text}`" for text in settings.get("security_opt", ()) if "systempaths" in text)
-    yield from (f"has the volumes of {name}" for name in settings.get("volumes_from", ()) if "container:" in name)
+class UnsafeSetting(NamedTuple):
+    """A setting that reaches beyond the containers and volumes which chaosctl creates."""
+
+    text: str
+    """Such as "has `devices`"."""
+    path: tuple[str, ...]
+    """Where a second Compose file must write `remedy` to undo it."""
+    remedy: str = "!reset null"
+
+
+def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterator[UnsafeSetting]:
+    for key, text in _unsafe_keys(service.settings):
+        yield UnsafeSetting(text, ("services", service.name, key))
 
     external = {name for name, volume in project.settings.get("volumes", {}).items() if (volume or {}).get("external")}
-    for volume in settings.get("volumes", ()):
-        if volume["type"] == "volume" and volume.get("source") in external:
-            yield f'has the external volume "{volume["source"]}"'
+    for volume in service.settings.get("volumes", ()):
+        if volume["type"] == "volume" and (name := volume.get("source")) in external:
+            yield UnsafeSetting(f'has the external volume "{name}"', ("volumes", name), "!override {}")
+
+    with_sockets = []
     for mount in service.mounts:
         with suppress(PermissionError):
-            if _has_sockets(mount):
-                yield f"mounts {mount.source}, where sockets of this machine are"
+            with_sockets += [mount] if _has_sockets(mount) else []
+    empty_volumes = json.dumps([str(mount.target) for mount in with_sockets])  # Each replaces the mount at its target.
+    for mount in with_sockets:
+        text = f"mounts {mount.source}, where sockets of this machine are"
+        yield UnsafeSetting(text, ("services", service.name, "volumes"), empty_volumes)
+
+
+def why_unsafe(service: ComposeService, project: ComposeProject) -> str:
+    """Return a text such as "has `devices`, so it could touch real data", or "" for a safe service."""
+    texts = " and ".join(setting.text for setting in unsafe_settings(service, project))
+    return texts and f"{texts}, so it could touch real data"
+
+
+def file_that_undoes(settings: Iterable[UnsafeSetting]) -> str:
+    """Return a second Compose file, in one line."""
+
+    def mapping(remedies: dict[tuple[str, ...], str]) -> str:
+        entries = []
+        for key in dict.fromkeys(path[0] for path in remedies):
+            below = {path[1:]: remedy for path, remedy in remedies.items() if path[0] == key}
+            entries.append(f"{key}: {below.get(()) or mapping(below)}")
+        return f"{{{', '.join(entries)}}}"
+
+    return mapping({setting.path: setting.remedy for setting in settings})
+
+
+def _unsafe_keys(settings: Settings) -> Iterator[tuple[str, str]]:
+    """Yield the keys of a service that are unsafe, each with a text."""
+    for key in HOST_KEYS:
+        if re.match("host|container:|service:", settings.get(key, "")):
+            yield key, f"has `{key}: {settings[key]}`"
+    yield from ((key, f"has `{key}`") for key in PRIVILEGE_KEYS if settings.get(key))
+    for name in settings.get("cap_add", ()):
+        if not HARMLESS_CAPABILITY.fullmatch(name):
+            yield "cap_add", f"has `cap_add: {name}`"
+    for text in settings.get("security_opt", ()):
+        if "systempaths" in text:  # This lets a container write to /proc/sys, and so start programs on this machine.
+            yield "security_opt", f"has `security_opt: {text}`"
+    for name in settings.get("volumes_from", ()):
+        if "container:" in name:
+            yield "volumes_from", f"has the volumes of {name}"
 
 
 def _has_sockets(mount: Mount) -> bool:

@@ -79,10 +79,9 @@ _URL = re.compile(r"[a-z][a-z0-9+]*://[^\s,;'\"]+")
 
 def kind_of(service: ComposeService, project: ComposeProject) -> str | None:
     """Return the kind of server that a service is, or None if it is a program."""
-    exposed_ports = [str(port).removesuffix("/tcp") for port in service.settings.get("expose", ())]
     for kind, image in SERVER_IMAGES.items():
         has_image = re.fullmatch(image.names, service.image_name) and _runs_server(service, image)
-        has_port = image.port in service.published_ports or str(image.port) in exposed_ports
+        has_port = image.port in (*service.published_ports, *service.exposed_ports)
         if has_image or has_port or any(_urls_of(service, project, image)):
             return kind
     return None
@@ -106,9 +105,14 @@ def access_to(service: ComposeService, project: ComposeProject, kind: str, url: 
     return address.port or port, Login(login.user, login.password, unquote(address.path[1:]) or login.database)
 
 
+def stores_data(service: ComposeService, kind: str | None) -> bool:
+    """Return whether a service is a server, including those that chaosctl cannot query."""
+    return bool(kind or re.search(OTHER_STORES, service.image_name))
+
+
 def data_folders(service: ComposeService, kind: str | None) -> Iterator[Path]:
     """Yield the folders of this machine in which a server keeps its data. A program has none."""
-    if not kind and not re.search(OTHER_STORES, service.image_name):
+    if not stores_data(service, kind):
         return
     own_folders = [service.variable("PGDATA"), _option(service, "dir|datadir|dbpath")]
     for mount in service.mounts:

@@ -11,15 +11,27 @@ The experiment that a run saves has all these tables, so it can be checked again
 This runs on raw TOML before validation, so values of the wrong type are skipped here and reported later.
 """
 
+import os
 import re
+import sys
+from collections.abc import Sequence
+from functools import cache
 from pathlib import Path
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, is_compose_file, read_project
-from chaosctl.experiment.compose.safety import unsafe_settings
+from chaosctl.experiment.compose.entry import Choice, entry_choices, http_addresses, programs_among, ranked_programs
+from chaosctl.experiment.compose.project import (
+    ComposeProject,
+    ComposeService,
+    is_compose_file,
+    override_file_of,
+    read_project,
+    with_override_file,
+)
+from chaosctl.experiment.compose.remedies import Remedies, free_file_name, remedies_for
 from chaosctl.experiment.compose.servers import has_append_only_file, kind_of
 from chaosctl.experiment.model import SINGLE_SERVICE_NAME
 from chaosctl.experiment.services.short_form import service_tables
-from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.validation.service_keys import is_reserved_name
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
@@ -35,10 +47,6 @@ ONE_OFF_NAME = re.compile(r"migrat|(^|[-_.])(init|seed|seeder|setup|bootstrap|fl
 
 STUB_IMAGES = r"mailhog|mailpit|maildev|mailcatcher|smtp4dev|wiremock|mockserver|stripe-mock|localstack"
 """A pattern for the images that stand in for an outside API."""
-
-OTHER_PROTOCOL_PORTS = {22, 25, 443, 465, 587, 1025, 1433, 1883, 2181, 2345, 4222, 5005, 5678, 8443, 9092, 9229, 11211}
-OTHER_PROTOCOL_PORTS |= {27017, 35729, 50051}
-"""Ports that usually speak no plain HTTP: those of mail, TLS, debuggers, brokers and databases."""
 
 
 def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
@@ -60,19 +68,18 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         problem = unknown_name_text("service", name, list(services))
         advice = "Each service must be in the Compose file. COMPOSE_PROFILES selects profiles."
         diagnostics.add(("system", "services", name), f"{problem} {advice}", at_key=True)
-    for name, service in services.items():
-        for setting in unsafe_settings(service, project):
-            command = f"chaosctl explore --set 'system.skip=[{toml_text(name)}]' ..."
-            advice = f"Change that in a second Compose file, or leave it out: {command}"
-            diagnostics.add(("system", "compose"), f"{service.name} {setting}, so it could touch real data. {advice}")
+    derived_tables = derive_tables(services, project)
+    remedies = remedies_for(derived_tables, services, project)
+    if remedies.reasons:
+        advice = _advice_to_apply(remedies, system, Path(diagnostics.file).parent)
+        diagnostics.add(("system", "compose"), "\n  ".join([*remedies.reasons, advice]))
     diagnostics.raise_if_any()
 
     if system.get("services", {}) != own_tables:  # Something there is no table, which validation reports.
         return
-    derived_tables = derive_tables(services, project)
     tables = {name: _merge(table, own_tables.get(name, {})) for name, table in derived_tables.items()}
-    _link_unmentioned_services(tables)
     _add_http_addresses(tables, services, diagnostics)
+    _link_unmentioned_services(tables)
     system["services"] = tables
 
 
@@ -92,9 +99,36 @@ def _read_project(system: TomlTable, diagnostics: Diagnostics) -> ComposeProject
             diagnostics.add(("system", "compose"), f"no such file: {file}.")
     diagnostics.raise_if_any()
 
+    override = override_file_of(files[0])
+    if override and override.resolve() not in map(Path.resolve, with_override_file(files)):
+        _note(f"system.compose names several files, so {override.name} is not read. To use it, add it to that list.")
+
     environment = system.get("environment")
     variables = environment.items() if isinstance(environment, dict) else ()
     return read_project(files, {name: expand(value) for name, value in variables if isinstance(value, str)})
+
+
+@cache  # A command loads its experiment several times.
+def _note(text: str) -> None:
+    sys.stderr.write(f"{text}\n")
+
+
+def _advice_to_apply(remedies: Remedies, system: TomlTable, folder: Path) -> str:
+    """Return one command. A `--set` replaces the whole list, so each repeats what the experiment has there."""
+    steps, settings = [], []
+    if remedies.second_file:
+        second_file = free_file_name(folder)
+        files = [*with_override_file([Path(file) for file in system["compose"]]), second_file]
+        steps.append(f"Save this as {second_file}: {remedies.second_file}")
+        settings.append(f"system.compose={toml_text([os.path.relpath(file, folder) for file in files])}")
+    if remedies.skipped:
+        settings.append(f"system.skip={toml_text([*_as_texts(system.get('skip')), *remedies.skipped])}")
+    purpose = "Then run" if remedies.second_file else "To leave out what is unsafe, run"
+    return "\n  ".join([*steps, f"{purpose}: {_command_with(settings)}"])
+
+
+def _command_with(settings: Sequence[str]) -> str:
+    return " ".join(["chaosctl explore", *(f"--set {shell_argument(setting)}" for setting in settings), "..."])
 
 
 def _services_to_start(
@@ -140,7 +174,7 @@ def derive_tables(services: dict[str, ComposeService], project: ComposeProject) 
 def _derive_table(service: ComposeService, services: dict[str, ComposeService], project: ComposeProject) -> TomlTable:
     others = {name: other for name, other in services.items() if other is not service}
     needs = [name for name, other in others.items() if other.name in service.conditions]
-    uses = [name for name, other in others.items() if name in needs or _mentions(service, other)]
+    uses = [name for name, other in others.items() if name in needs or service.mentions(other)]
     restarts = service.settings.get("restart", "no") != "no" or "restart_policy" in service.settings.get("deploy", {})
     table: TomlTable = {
         "container": {"service": service.name, "needs": needs, "uses": uses, "restarts": restarts},
@@ -173,15 +207,6 @@ def _merge(derived: TomlTable, own: TomlTable) -> TomlTable:
     return {key: value for key, value in (derived | own).items() if (key, value) != ("kind", "")}
 
 
-def _mentions(service: ComposeService, other: ComposeService) -> bool:
-    """Return whether a service's variables or command have another one's name, as a host or as a word by itself."""
-    text = " ".join([*service.environment.values(), *service.command])
-    names = "|".join(map(re.escape, other.host_names))
-    # For "db", this finds "postgresql://db/shop", "app@db" and "db:5432", but not "mydb:5432" or "//db.example.com".
-    is_host = re.search(rf"(//|@)({names})(?![\w.@-])|(?<![\w.-])({names}):\d", text)
-    return bool(is_host) or any(name in service.environment.values() for name in other.host_names)
-
-
 def _time_until_unhealthy_s(service: ComposeService) -> float:
     """Return how long Compose would wait for a health check that never passes, or 0 if the file has none."""
     check = service.settings.get("healthcheck")
@@ -197,7 +222,7 @@ def _time_until_unhealthy_s(service: ComposeService) -> float:
 
 def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
     """Assume that any program may use a server or a stub that none mentions: its address may be in their code."""
-    programs = [tables[name] for name in _programs(tables)]
+    programs = [tables[name] for name in programs_among(tables)]
     for name, table in tables.items():
         is_mentioned = any(name in program["container"]["uses"] for program in programs)
         if (table.get("kind") or table.get("stub")) and not is_mentioned:
@@ -205,19 +230,7 @@ def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
                 program["container"]["uses"].append(name)
 
 
-def _programs(tables: dict[str, TomlTable]) -> list[str]:
-    """Return the user's programs that keep running."""
-    return [name for name, table in tables.items() if not any(table.get(key) for key in ("kind", "once", "stub"))]
-
-
 # The key `ready`, which says where clients send their requests.
-
-
-def entry_choices(tables: dict[str, TomlTable], services: dict[str, ComposeService]) -> list[tuple[str, str]]:
-    """Return each program that may get the requests of a scenario, with each possible value of its `ready`."""
-    choices = [(name, address) for name in _programs(tables) for address in _http_addresses(services[name])]
-    # Tools such as Adminer publish ports too, but the project does not build them.
-    return [(name, address) for name, address in choices if "build" in services[name].settings] or choices
 
 
 def _add_http_addresses(
@@ -225,26 +238,22 @@ def _add_http_addresses(
 ) -> None:
     """Give `ready` to each service with requests. If there is none, give it to the one that publishes an HTTP port."""
     for name, table in tables.items():
-        addresses = _http_addresses(services[name])
+        addresses = http_addresses(services[name])
         if any(table.get(key) for key in ("operations", "setup", "entry")) and len(addresses) == 1:
             table.setdefault("ready", addresses[0])
-    if any({"operations", "ready", "entry"} & tables[name].keys() for name in _programs(tables)):
+    programs = programs_among(tables)
+    if not programs or any({"operations", "ready", "entry"} & tables[name].keys() for name in programs):
         return
 
     choices = entry_choices(tables, services)
-    name, address = choices[0] if choices else (next(iter(_programs(tables)), "api"), "http://{listen:8080}")
     if len(choices) == 1:
-        tables[name]["ready"] = address
+        tables[choices[0].service]["ready"] = choices[0].ready
         return
-    found = join_names([f"{name} at {address}" for name, address in choices]) if choices else "no published port"
-    setting = f"chaosctl explore --set 'system.services.{name}.ready={address}' ..."
-    diagnostics.add(("system", "compose"), f"which service gets the requests? Found: {found}. Say it with {setting}")
+    if choices:
+        question = "which service gets the requests? Choose one:"
+    else:
+        question = "which service gets the requests? None publishes an HTTP port. Choose one, and fill in its PORT:"
+        choices = [Choice(name, "http://{listen:PORT}") for name in ranked_programs(tables, services) or programs]
+    commands = [_command_with([f"system.services.{name}.ready={ready}"]) for name, ready in choices]
+    diagnostics.add(("system", "compose"), "\n  ".join([question, *commands]))
     diagnostics.raise_if_any()
-
-
-def _http_addresses(service: ComposeService) -> list[str]:
-    """Return the possible values of `ready`. A port that the health check asks over HTTP is certain."""
-    ports = [port for port in service.published_ports if port not in OTHER_PROTOCOL_PORTS]
-    check = " ".join(service.settings.get("healthcheck", {}).get("test", ()))
-    checked_ports = [port for port in ports if re.search(rf"http://[\w.]+:{port}\b", check)]
-    return [f"http://{{listen:{port}}}" for port in checked_ports or ports]

@@ -7,9 +7,10 @@ Its opening only names the Compose file. `chaosctl explore compose.yaml -- pytes
 import re
 from pathlib import Path
 
-from chaosctl.experiment.compose.project import is_compose_file, read_project
-from chaosctl.experiment.compose.safety import unsafe_settings
-from chaosctl.experiment.compose.services import derive_tables, entry_choices, name_services
+from chaosctl.experiment.compose.entry import entry_choices, ranked_programs
+from chaosctl.experiment.compose.project import is_compose_file, read_project, with_override_file
+from chaosctl.experiment.compose.remedies import free_file_name, remedies_for
+from chaosctl.experiment.compose.services import derive_tables, name_services
 from chaosctl.experiment.toml.parsing import read_file
 from chaosctl.experiment.values import toml_key, toml_text
 
@@ -33,36 +34,40 @@ scenario = ["curl", "--fail", "--request", "POST", "{url}/orders/{id}"]
 def read_experiment_file(file: Path) -> bytes:
     """Return the content of an experiment file, or the experiment that a Compose file stands for."""
     content = read_file(file)  # Raises BadInput if it is missing.
-    return _opening(file).encode() if is_compose_file(file) else content
+    return _opening(file.resolve().parent, file.name).encode() if is_compose_file(file) else content
 
 
-def compose_starter(file: Path) -> str:
-    """Return the experiment to save beside a Compose file. It shows what chaosctl has recognised. Raises BadInput."""
+def compose_starter(file: Path) -> dict[Path, str]:
+    """Return the files to save in the current folder: the experiment, and a second Compose file if one is needed.
+
+    Raises BadInput.
+    """
     project = read_project([file], {})
     services = name_services(project)
-    lines = []
-    skipped = []
-    for name, service in services.items():
-        if reason := " and ".join(unsafe_settings(service, project)):
-            lines.append(f"# {name} {reason}, so it could touch real data.")
-            skipped.append(name)
-    lines += [f"skip = {toml_text(skipped)}  # Services that do not start.", _WORKLOAD, "[system.services]"]
+    remedies = remedies_for(derive_tables(services, project), services, project)
+    second_file = {free_file_name(Path()): f"{remedies.second_file}\n"} if remedies.second_file else {}
+    compose = [str(path) for path in (*with_override_file([file]), *second_file)] if second_file else str(file)
+    lines = [f"# {reason}" for reason in remedies.reasons]
+    lines += [f"skip = {toml_text(remedies.skipped)}  # Services that do not start.", _WORKLOAD, "[system.services]"]
 
-    services = {name: service for name, service in services.items() if name not in skipped}
+    services = {name: service for name, service in services.items() if name not in remedies.skipped}
     tables = derive_tables(services, project)
     choices = [f"{toml_key(name)}.ready = {toml_text(address)}" for name, address in entry_choices(tables, services)]
     if choices:
         lines.append(f"{choices[0]}  # It gets the requests.")
         lines += [f"# {choice}  # Or this one." for choice in choices[1:]]
+    else:
+        lines.append("# No service publishes an HTTP port. Choose which gets the requests, and fill in its PORT.")
+        lines += [f'# {toml_key(name)}.ready = "http://{{listen:PORT}}"' for name in ranked_programs(tables, services)]
 
     lines.append("# chaosctl has recognised the following. To overrule a line, remove its # and change it.")
     for name, table in tables.items():
         keys = [key for key in ("kind", "once", "stub") if key in table]
         lines += [f"# {toml_key(name)}.{key} = {toml_text(table[key])}" for key in keys]
-    return _opening(file) + "\n".join(lines) + "\n"
+    return {Path(STARTER_FILE): _opening(Path.cwd(), compose) + "\n".join(lines) + "\n"} | second_file
 
 
-def _opening(file: Path) -> str:
+def _opening(folder: Path, compose: str | list[str]) -> str:
     """Return the first lines of an experiment that is named after the project's folder, as Compose names a project."""
-    name = re.sub(r"[^a-z0-9]+", "-", file.resolve().parent.name.lower()).strip("-") or "application"
-    return f"name = {toml_text(name)}\n\n[system]\ncompose = {toml_text(file.name)}\n"
+    name = re.sub(r"[^a-z0-9]+", "-", folder.name.lower()).strip("-") or "application"
+    return f"name = {toml_text(name)}\n\n[system]\ncompose = {toml_text(compose)}\n"

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from chaosctl.experiment.compose.credentials import hide_project_secrets, store_secret
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Settings, read_project
-from chaosctl.experiment.compose.safety import unsafe_settings
+from chaosctl.experiment.compose.safety import why_unsafe
 from chaosctl.experiment.compose.servers import access_to, data_folders
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
@@ -72,8 +72,8 @@ class Containers:
             raise RunError(f"{file} no longer has the service {table.container.service}.")
         service = original.services[table.container.service]
         # A saved experiment loads without its Compose file, which may have changed since.
-        if unsafe := " and ".join(unsafe_settings(service, original)):
-            raise RunError(f"{file}: {service.name} now {unsafe}, so it could touch real data.")
+        if unsafe := why_unsafe(service, original):
+            raise RunError(f"{file}: {service.name} now {unsafe}.")
         added = masking.expand(({} if table.kind else self._system.environment) | table.environment)
         return replace(service, settings=service.settings | {"environment": service.environment | added})
 

@@ -1,6 +1,7 @@
 """What an experiment takes from a Compose file. Compose reads each file, but no container starts."""
 
 import os
+import re
 import shlex
 import stat
 from pathlib import Path
@@ -37,7 +38,7 @@ def _secrets_stay_in_their_test(monkeypatch):
 
 
 def write_project(services, **top_level):
-    Path("compose.yaml").write_text(yaml.safe_dump({"services": {"api": API} | services, **top_level}))
+    Path("compose.yaml").write_text(yaml.safe_dump({"services": {"api": API} | services, **top_level}, sort_keys=False))
     return Path("compose.yaml").absolute()
 
 
@@ -52,7 +53,7 @@ def test_the_shop_has_the_services_order_and_links_of_its_compose_file():
 
     assert system.servers() == {"db": "postgresql", "broker": "redis"}
     assert system.services["api"].ready == "http://{listen:8080}"
-    assert system.services_in_start_order() == [["broker", "db"], ["migrate"], ["api", "relay", "worker"]]
+    assert system.services_in_start_order() == [["db", "broker"], ["migrate"], ["api", "worker", "relay"]]
     assert system.replicas()["api"] == ["api-1", "api-2"]
     assert {"reset-api-to-db", "reset-worker-to-broker", "crash-relay"} <= {fault.name for fault in experiment.faults}
 
@@ -115,7 +116,7 @@ def test_what_could_touch_real_data_is_refused_all_at_once():
     with pytest.raises(BadInput) as error:
         load_project(services, volumes={"real": {"external": True}})
 
-    for part in ("docker.sock", "network_mode: host", "privileged", 'external volume "real"', 'skip=["proxy"]'):
+    for part in ("docker.sock", "network_mode: host", "privileged", 'external volume "real"'):
         assert part in str(error.value)
     assert "sockets, where sockets of this machine are" in str(error.value)
 
@@ -138,14 +139,105 @@ def test_new_application_writes_a_valid_experiment_beside_a_compose_file():
     assert (system.node_names(), system.client_facing_services()) == (["api", "db"], ["api"])
 
 
-def test_a_compose_file_with_two_http_ports_asks_which_gets_the_requests():
-    file = write_project({"admin": {"image": "own", "ports": ["9000"]}})
-    scenario = 'workload.scenario=["true"]'
-    with pytest.raises(BadInput, match="which service gets the requests") as error:
-        load_file(file, catalogue(), [scenario])
+def follow_advice(*options):
+    """Validate compose.yaml, and do what each error says first. Return the system that results."""
+    options = list(options)
+    for _ in range(3):
+        result = CliRunner().invoke(app, ["validate", "compose.yaml", *options])
+        if result.exit_code == 0:
+            return load_file("compose.yaml", catalogue(), ['workload.scenario=["true"]', *options[1::2]]).system
+        if second_file := re.search(r"Save this as (\S+): (.*)", result.output):
+            Path(second_file[1]).write_text(second_file[2])
+        options += shlex.split(re.search(r"chaosctl explore (.*) \.\.\.", result.output)[1])
+    pytest.fail(result.output)
 
-    answer = shlex.split(str(error.value).rpartition("--set ")[2])[0]
-    assert load_file(file, catalogue(), [scenario, answer]).system.client_facing_services() == ["admin"]
+
+ENGINE_SOCKET = {"volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"]}
+
+
+def test_the_advice_skips_all_unsafe_tools_and_those_that_were_skipped_before():
+    router = {"image": "own", "ports": ["80:80"]} | ENGINE_SOCKET
+    write_project({"router": router, "browser": {"image": "own", "ipc": "host"}, "docs": {"image": "own"}})
+
+    assert follow_advice("--set", 'system.skip=["docs"]').node_names() == ["api"]
+
+
+def test_the_advice_keeps_an_unsafe_application_and_its_server():
+    api = API | ENGINE_SOCKET | {"privileged": True, "depends_on": ["db"]}
+    db = {"image": "postgres", "volumes": ["real:/var/lib/postgresql/data"]}
+    write_project(
+        {"api": api, "db": db, "agent": {"image": "own", "pid": "host"}}, volumes={"real": {"external": True}}
+    )
+    Path("compose.override.yml").write_text("services: {worker: {image: own}}")
+
+    assert CliRunner().invoke(app, ["new", "application"]).exit_code == 0
+    assert load_file("chaos.toml", catalogue()).system.node_names() == ["api", "db", "worker"]
+    assert follow_advice().node_names() == ["api", "db", "worker"]
+
+
+BUILT = {"build": ".", "depends_on": ["db"]}
+
+
+@pytest.mark.parametrize(
+    ("services", "entry", "port"),
+    [
+        (
+            {"api": {"image": "n8n", "ports": ["5678:5678"]}, "mongo": {"image": "mongo", "ports": ["28017"]}},
+            "api",
+            5678,
+        ),
+        ({"api": {"image": "own", "ports": ["5678", "8000"]}}, "api", 8000),
+        ({"api": {"image": "own", "expose": [3000]}}, "api", 3000),
+        (
+            {
+                "docs": {"build": ".", "ports": ["9000"]},
+                "web": BUILT | {"ports": ["8000"]},
+                "flower": BUILT | {"ports": ["5555"]},
+                "db": {"image": "redis"},
+            },
+            "web",
+            8000,
+        ),
+    ],
+)
+def test_the_port_that_is_taken_or_advised_first_is_the_applications(services, entry, port):
+    write_project(services)
+
+    system = follow_advice()
+
+    assert system.client_facing_services() == [entry]
+    assert system.services[entry].ready == f"http://{{listen:{port}}}"
+
+
+def test_the_advice_invents_no_port():
+    write_project({"api": {"image": "own"}})
+
+    assert "api.ready=http://{listen:PORT}" in CliRunner().invoke(app, ["validate", "compose.yaml"]).output
+
+
+@pytest.mark.parametrize("names", [["docker-compose.local.yml"], ["local.yml", "production.yml"], ["dev/compose.yml"]])
+def test_new_application_finds_a_compose_file_of_any_name(names):
+    Path("dev").mkdir()
+    Path("render.yaml").write_text("services:\n  # Of another tool.\n  - type: web\n")
+    for name in names:
+        Path(name).write_text(yaml.safe_dump({"services": {"api": API}}))
+
+    result = CliRunner().invoke(app, ["new", "application"])
+    if len(names) > 1:
+        CliRunner().invoke(app, shlex.split(re.search("chaosctl (new .*)", str(result.exception))[1]))
+
+    assert load_file("chaos.toml", catalogue()).system.compose_files == [str(Path(names[0]).absolute())]
+    assert not list(Path().glob("*.py"))
+
+
+def test_a_list_of_files_says_that_it_leaves_the_override_file_out(capsys):
+    for name in ("docker-compose.override.yml", "second.yaml"):
+        Path(name).write_text("services: {worker: {image: own}}")
+
+    assert "worker" in load_project({}).system.services
+    assert not capsys.readouterr().err
+    load_project({}, 'system.compose=["compose.yaml", "second.yaml"]')
+    assert "docker-compose.override.yml is not read" in capsys.readouterr().err
 
 
 def test_secrets_are_masked_but_no_word_that_results_show_anyway():
