@@ -61,11 +61,6 @@ class ComposeService(msgspec.Struct, frozen=True):
         return [*(self.settings.get("entrypoint") or ()), *(self.settings.get("command") or ())]
 
     @property
-    def image_name(self) -> str:
-        """The image without its registry, owner and tag: "redis" for "docker.io/bitnami/redis:7"."""
-        return re.split("[:@]", self.settings.get("image", "").rpartition("/")[2])[0]
-
-    @property
     def replicas(self) -> int:
         count: int = self.settings.get("deploy", {}).get("replicas", self.settings.get("scale", 1))
         return count
@@ -121,7 +116,7 @@ class ComposeService(msgspec.Struct, frozen=True):
         path = Path(path_in_container)
         for mount in sorted(self.mounts, key=lambda mount: mount.target, reverse=True):  # The innermost comes first.
             if path.is_relative_to(mount.target):
-                return mount.content or _read_small_file(mount.source / path.relative_to(mount.target))
+                return mount.content or read_small_file(mount.source / path.relative_to(mount.target))
         return ""
 
 
@@ -135,7 +130,7 @@ class ComposeProject(msgspec.Struct, frozen=True):
     def secret_texts(self) -> dict[str, str]:
         """Return the content of each of its `secrets` by name, whether a container uses it or a build."""
         return {
-            name: _read_small_file(Path(secret["file"])) if "file" in secret else secret.get("content", "")
+            name: read_small_file(Path(secret["file"])) if "file" in secret else secret.get("content", "")
             for name, secret in self.settings.get("secrets", {}).items()
         }
 
@@ -151,7 +146,7 @@ def find_compose_files(folder: Path) -> list[Path]:
 
     def is_project(file: Path) -> bool:
         is_own_file = is_compose_file(file) and not file.name.startswith(".") and ".override." not in file.name
-        return is_own_file and bool(COMPOSE_CONTENT.search(_read_small_file(file)))
+        return is_own_file and bool(COMPOSE_CONTENT.search(read_small_file(file)))
 
     return sorted(filter(is_project, folder.glob("*"))) or sorted(filter(is_project, folder.glob("[!.]*/*compose*")))
 
@@ -179,7 +174,7 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str]) -> Compose
             definition["content"] = {**os.environ, **variables}.get(name, value[1] if value else "")
 
     definitions = settings.pop("services", {})
-    texts = [_read_small_file(file) for file in files]
+    texts = [read_small_file(file) for file in files]
     services = [
         ComposeService(name, definitions[name], list(_mounts(definitions[name], settings)))
         for name in sorted(definitions, key=lambda name: _place_of(name, texts))
@@ -236,7 +231,8 @@ def _mounts(service: Settings, project: Settings) -> Iterator[Mount]:
                 yield Mount(Path("/", key, name), target, content=definition.get("content", ""))
 
 
-def _read_small_file(file: Path) -> str:
+def read_small_file(file: Path) -> str:
+    """Return the text of a file, or "" if it is large or cannot be read."""
     try:
         is_small = file.is_file() and file.stat().st_size <= MAX_QUOTED_FILE_BYTES
         return file.read_text(errors="replace") if is_small else ""

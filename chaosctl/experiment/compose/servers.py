@@ -1,9 +1,10 @@
 """Recognises the databases and brokers of a Compose project, and finds out how to log in to them.
 
-A service is a server if its image, its port, or a URL in another service says so:
+A service is a server if its image, its program, its port, or a URL in another service says so:
 
     db:
-      image: postgis/postgis:16                                 # By the image.
+      image: postgis/postgis:16                                 # By the image, or the FROM of its Dockerfile.
+      command: postgres -c fsync=off                            # By the program, also the default of its image.
       ports: ["5433:5432"]                                      # By the port.
     api:
       environment: {DATABASE_URL: "postgres://shop:x@db/shop"}  # By the URL, which also has the login.
@@ -20,6 +21,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 import msgspec
 
+from chaosctl.experiment.compose.image import default_programs, image_of
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService
 
 
@@ -80,9 +82,8 @@ _URL = re.compile(r"[a-z][a-z0-9+]*://[^\s,;'\"]+")
 def kind_of(service: ComposeService, project: ComposeProject) -> str | None:
     """Return the kind of server that a service is, or None if it is a program."""
     for kind, image in SERVER_IMAGES.items():
-        has_image = re.fullmatch(image.names, service.image_name) and _runs_server(service, image)
         has_port = image.port in (*service.published_ports, *service.exposed_ports)
-        if has_image or has_port or any(_urls_of(service, project, image)):
+        if has_port or any(_urls_of(service, project, image)) or _runs_server(service, image):
             return kind
     return None
 
@@ -92,6 +93,8 @@ def access_to(service: ComposeService, project: ComposeProject, kind: str, url: 
 
     The `url` of the experiment file comes first. The programs' own URLs follow, because they name the database in use.
     """
+    environment = dict(image_of(service).environment) | service.environment
+    service = msgspec.structs.replace(service, settings=service.settings | {"environment": environment})
     login = _login_from_variables(service, kind)
     port_text = _option(service, "port") or service.variable("PGPORT", "MYSQL_TCP_PORT", "RABBITMQ_NODE_PORT")
     port = int(port_text) if port_text.isdecimal() else None
@@ -107,7 +110,7 @@ def access_to(service: ComposeService, project: ComposeProject, kind: str, url: 
 
 def stores_data(service: ComposeService, kind: str | None) -> bool:
     """Return whether a service is a server, including those that chaosctl cannot query."""
-    return bool(kind or re.search(OTHER_STORES, service.image_name))
+    return bool(kind or re.search(OTHER_STORES, image_of(service).name))
 
 
 def data_folders(service: ComposeService, kind: str | None) -> Iterator[Path]:
@@ -129,12 +132,22 @@ def has_append_only_file(redis: ComposeService) -> bool:
     return _option(redis, "appendonly") == "yes"
 
 
-def _runs_server(service: ComposeService, image: ServerImage) -> bool:
-    command = " ".join(service.command)
+def _runs_server(service: ComposeService, server: ServerImage) -> bool:
+    def is_server(program: str) -> bool:
+        return bool(re.fullmatch(server.programs, Path(program).name))
+
+    image = image_of(service)
+    words = service.command or image.command
+    if words and is_server(words[0]):
+        return True
+
+    command = " ".join(words)
     has_only_arguments = re.match(r"$|-|\S+\.conf\b", command)
     # A user or a host may have the name of the server's program, as in `psql -U postgres`.
-    starts_server = re.search(rf"(^|/|-c |exec |\.sh |[;&\n] *)({image.programs})(\s|$)", command)
-    return bool(has_only_arguments or starts_server)
+    starts_server = re.search(rf"(^|/|-c |exec |\.sh |[;&\n] *)({server.programs})(\s|$)", command)
+    if not has_only_arguments and not starts_server:
+        return False
+    return bool(re.fullmatch(server.names, image.name)) or any(map(is_server, default_programs(image.base)))
 
 
 def _urls_of(server: ComposeService, project: ComposeProject, image: ServerImage) -> Iterator[SplitResult]:
@@ -166,7 +179,7 @@ def _login_from_variables(service: ComposeService, kind: str) -> Login:
             password = _option(service, "requirepass")
             if reference := re.fullmatch(r"\$\{?(\w+)\}?", password):  # For a shell in the container.
                 password = variable(reference[1])
-            is_bitnami = "bitnami" in service.settings.get("image", "")  # Other images ignore the variable.
+            is_bitnami = "bitnami" in image_of(service).base  # Other images ignore the variable.
             return Login(password=variable("REDIS_PASSWORD", "VALKEY_PASSWORD") if is_bitnami else password)
         case "rabbitmq":
             user = variable("RABBITMQ_DEFAULT_USER", "RABBITMQ_USERNAME") or "guest"
@@ -177,7 +190,7 @@ def _login_from_variables(service: ComposeService, kind: str) -> Login:
 
 def _option(service: ComposeService, name: str) -> str:
     """Return a server's setting from `--name value` in its command, or else from a .conf file that this names."""
-    command = " ".join([*service.command, service.variable("REDIS_ARGS")])
+    command = " ".join([*(service.command or image_of(service).command), service.variable("REDIS_ARGS")])
     files = [service.read_mounted_file(path) for path in re.findall(r"\S+\.conf\b", command)]
     value = r"""[ =]+["']?([^\s"']+)"""
     matches = re.findall(rf"(?m)^(?:{name}){value}", "\n".join(files)) + re.findall(rf"--(?:{name}){value}", command)

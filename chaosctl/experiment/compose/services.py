@@ -19,6 +19,7 @@ from functools import cache
 from pathlib import Path
 
 from chaosctl.experiment.compose.entry import Choice, entry_choices, http_addresses, programs_among, ranked_programs
+from chaosctl.experiment.compose.image import image_of
 from chaosctl.experiment.compose.project import (
     ComposeProject,
     ComposeService,
@@ -191,7 +192,7 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
         table["kind"] = kind
     if kind == "redis" and not has_append_only_file(service):
         table["options"] = {"sync": "default"}
-    if re.search(STUB_IMAGES, service.image_name):
+    if re.search(STUB_IMAGES, image_of(service).name):
         table["stub"] = True
     if service.replicas > 1:
         table["replicas"] = service.replicas

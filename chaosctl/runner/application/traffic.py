@@ -24,6 +24,7 @@ from chaosctl.faults.network.network import RESET
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.services.traffic.decoder import Decoder
 from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.openings import kind_that_opens_with
 from chaosctl.services.traffic.redis import RedisParser
 from chaosctl.services.traffic.stream import Frame
 
@@ -46,6 +47,12 @@ class Traffic:
         self.new_message_id = new_message_id
         self._server_kind_of_node = system.servers()
         self._left_out = system.left_out_nodes()
+        self._possible_servers = {
+            node: name
+            for name, nodes in system.replicas().items()
+            if not (system.services[name].kind or system.services[name].stub or name in system.client_facing_services())
+            for node in nodes
+        }
         self.redis_databases: defaultdict[str, set[int]] = defaultdict(set)
         """The numbers of the databases that programs have used, by the node of the server."""
         self._followed_ids = FollowedIds()
@@ -66,6 +73,13 @@ class Traffic:
         # Servers have helper processes, such as RabbitMQ's epmd.
         if node not in self._server_kind_of_node and node not in self._left_out:
             self.record_unlabelled(node, address, f"{node} is connected to {address}, past chaosctl and its faults.")
+
+    def saw_opening(self, server: str, data: bytes) -> None:
+        """Record that a program is really a database or broker, if the first bytes of a connection show that."""
+        if (name := self._possible_servers.get(server)) and (kind := kind_that_opens_with(data)):
+            advice = f'Set system.services.{name}.kind = "{kind}", or leave_out = true.'
+            why = f"{name} speaks the protocol of {kind}, but has no `kind`, so its data was not compared. {advice}"
+            self.record_unlabelled(server, server, why)
 
     def saw_refused_call(self, node: str, why: str) -> None:
         self.journal.event(CallRefused, node=node, why=why)
@@ -142,12 +156,16 @@ class Connection:
         self._number = number
         self._clients = clients  # Several, if the proxy could not tell which of them has connected.
         self._server = server
+        self._is_new = True
         self._ids_by_exchange: dict[int, frozenset[str]] = {}
         self._in_transit: dict[int, LabelledMessage] = {}
 
     def read(self, data: bytes, *, from_client: bool) -> Iterator[tuple[int, LabelledMessage]]:
         """Announce each message in the data, and yield it with the offset at which it starts."""
         frames = self._decoder.feed(data, from_client=from_client)
+        if self._is_new:
+            self._is_new = False
+            self._traffic.saw_opening(self._server, data)
         if len(self._clients) > 1:  # A message needs a known sender, so these get no labels.
             if frames:
                 why = f"A program sent data to {self._server}, and hung up before chaosctl could tell which."

@@ -20,7 +20,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
 from tests.conftest import every_third
-from tests.services.containers.conftest import SHOP
+from tests.services.containers.conftest import SHOP, docker
 
 API = {"image": "api", "ports": ["80:8000"]}
 
@@ -93,6 +93,39 @@ def test_a_server_is_recognised_with_its_login(server, url, kind, port, login):
     assert kind_of(project.services["db"], project) == kind
     if kind:
         assert access_to(project.services["db"], project, kind, url=None) == (port, Login(*login))
+
+
+STAGES = """\
+ARG BASE=postgres
+FROM --platform=linux/amd64 docker.io/${BASE}:16 AS server
+ENV POSTGRES_USER=shop \\
+    POSTGRES_PASSWORD="x3"
+FROM server AS backup
+CMD ["sh", "/backup.sh"]
+FROM server
+"""
+
+
+@pytest.mark.parametrize(
+    ("server", "kind"),
+    [
+        ({"build": "."}, "postgresql"),
+        ({"build": {"context": ".", "args": {"BASE": "valkey/valkey"}}}, "redis"),
+        ({"build": {"context": ".", "target": "backup"}, "image": "postgres"}, None),
+        ({"build": {"dockerfile_inline": 'FROM debian\nCMD ["/usr/sbin/mariadbd"]'}}, "mariadb"),
+        ({"image": "own", "command": "redis-server --save ''"}, "redis"),
+        ({"image": "own", "command": "./wait-for.sh postgres ./api"}, None),
+        ({"image": "our/store"}, "postgresql"),
+    ],
+)
+def test_a_server_is_recognised_by_what_its_image_runs(server, kind):
+    Path("Dockerfile").write_text(STAGES)
+    docker("tag", "postgres:15", "our/store")
+    project = read_project([write_project({"db": server})], {})
+
+    assert kind_of(project.services["db"], project) == kind
+    if server == {"build": "."}:
+        assert access_to(project.services["db"], project, kind, url=None) == (None, Login("shop", "x3", "shop"))
 
 
 def test_the_file_can_overrule_each_guess():

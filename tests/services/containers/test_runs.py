@@ -144,6 +144,19 @@ def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accep
     assert chaosctl("explore", "compose.yaml", "--set", accept, *command).returncode == ExitCode.PASSED
 
 
+REDEEM = ["--", "curl", "--fail", "--silent", "--request", "POST", "{url}/redeem/{id}"]
+
+
+@pytest.mark.conformance
+def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_is_named():
+    copy_project("vouchers")
+
+    assert chaosctl("explore", "compose.yaml", *REDEEM).returncode == ExitCode.REGRESSED
+
+    unseen = chaosctl("explore", "compose.yaml", "--json", "--limit=1", '--set=system.services.store.kind=""', *REDEEM)
+    assert 'Set system.services.store.kind = "postgresql"' in json.loads(unseen.stdout)["gaps"][0]
+
+
 @pytest.mark.conformance
 def test_mariadb_and_rabbitmq_are_read_with_the_projects_logins():
     copy_project("warehouse", "mariadb", "rabbitmq")

@@ -101,7 +101,7 @@ class PointReached(RunnerEvent):
 
 
 class UnlabelledTraffic(RunnerEvent):
-    """A program's traffic bypasses chaosctl, or its sender is unknown. So no fault can aim at these messages."""
+    """Traffic bypasses chaosctl, has an unknown sender, or goes to a server without `kind`. No fault can aim at it."""
 
     dest: str
     """The receiver: a node or an address."""
