@@ -42,6 +42,8 @@ class Mount(msgspec.Struct, frozen=True):
     is_writable: bool = False
     content: str | None = None
     """For a secret or a config that has no file. `source` is then only a name."""
+    selinux: str = ""
+    """It is "z" if the engine must label it for all containers, and "Z" if for one."""
 
 
 class ComposeService(msgspec.Struct, frozen=True):
@@ -59,6 +61,12 @@ class ComposeService(msgspec.Struct, frozen=True):
     def command(self) -> list[str]:
         """The words of `entrypoint` and `command`. Empty if the image's own command applies."""
         return [*(self.settings.get("entrypoint") or ()), *(self.settings.get("command") or ())]
+
+    @property
+    def volumes(self) -> list[Settings]:
+        """The entries of `volumes` that are not among `mounts`."""
+        targets = {mount.target for mount in self.mounts}
+        return [volume for volume in self.settings.get("volumes", ()) if Path(volume["target"]) not in targets]
 
     @property
     def replicas(self) -> int:
@@ -216,9 +224,13 @@ def _run_config(files: Sequence[Path], variables: Mapping[str, str], *arguments:
 
 def _mounts(service: Settings, project: Settings) -> Iterator[Mount]:
     for volume in service.get("volumes", ()):
-        if volume["type"] == "bind":
-            source = Path(os.path.realpath(volume["source"]))
-            yield Mount(source, Path(volume["target"]), is_writable=not volume.get("read_only"))
+        if folder := _folder_behind(volume, project):
+            yield Mount(
+                Path(os.path.realpath(folder)),
+                Path(volume["target"]),
+                is_writable=not volume.get("read_only"),
+                selinux=volume.get("bind", {}).get("selinux", ""),
+            )
 
     for key, default_folder in (("secrets", "/run/secrets"), ("configs", "/")):
         for use in service.get(key, ()):
@@ -229,6 +241,16 @@ def _mounts(service: Settings, project: Settings) -> Iterator[Mount]:
                 yield Mount(Path(os.path.realpath(definition["file"])), target)
             else:
                 yield Mount(Path("/", key, name), target, content=definition.get("content", ""))
+
+
+def _folder_behind(volume: Settings, project: Settings) -> Path | None:
+    """Return what a bind mount shows of this machine. A named volume can be one too, through its `driver_opts`."""
+    if volume["type"] == "bind":
+        return Path(volume["source"])
+    options = (project.get("volumes", {}).get(volume.get("source")) or {}).get("driver_opts", {})
+    if "device" in options and re.search(r"\br?bind\b", options.get("o", "")):
+        return Path(options["device"], volume.get("volume", {}).get("subpath", ""))
+    return None
 
 
 def read_small_file(file: Path) -> str:

@@ -69,6 +69,7 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         problem = unknown_name_text("service", name, list(services))
         advice = "Each service must be in the Compose file. COMPOSE_PROFILES selects profiles."
         diagnostics.add(("system", "services", name), f"{problem} {advice}", at_key=True)
+    _note_remote_volumes(services, project)
     derived_tables = derive_tables(services, project)
     remedies = remedies_for(derived_tables, services, project)
     if remedies.reasons:
@@ -107,6 +108,15 @@ def _read_project(system: TomlTable, diagnostics: Diagnostics) -> ComposeProject
     environment = system.get("environment")
     variables = environment.items() if isinstance(environment, dict) else ()
     return read_project(files, {name: expand(value) for name, value in variables if isinstance(value, str)})
+
+
+def _note_remote_volumes(services: dict[str, ComposeService], project: ComposeProject) -> None:
+    """Name the volumes whose content is somewhere else than in the engine, such as on NFS."""
+    for name in (volume.get("source") for service in services.values() for volume in service.volumes):
+        definition = project.settings.get("volumes", {}).get(name) or {}
+        has_device = definition.get("driver_opts", {}).get("device", "tmpfs") != "tmpfs"
+        if has_device or definition.get("driver", "local") != "local":
+            _note(f'The volume "{name}" starts empty: chaosctl does not use its driver or device.')
 
 
 @cache  # A command loads its experiment several times.

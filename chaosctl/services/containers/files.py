@@ -35,6 +35,8 @@ class CopiedFiles:
         self._texts = {mount.source: mount.content for mount in mounts if mount.content is not None}
         # The engine would create a missing folder in the user's project, also for a read-only mount.
         self._sources = {mount.source for mount in mounts if mount.is_writable or not os.path.exists(mount.source)}
+        # A new label on the original would take it away from the user's own container.
+        self._sources |= {mount.source for mount in mounts if mount.selinux == "Z"}
         self._sources |= {mount.source for mount in mounts if self._is_copied(mount.source)}
         self._data_folders = data_folders
         self._omitted = omitted

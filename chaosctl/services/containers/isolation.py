@@ -60,7 +60,7 @@ class IsolatedProject:
         """Return our Compose file. `images` is by the user's service. A *source* is a path as the engine sees it."""
         services = {}
         for node, service in self.services.items():
-            mounts = [_bind(source_of(mount), mount.target, is_writable=mount.is_writable) for mount in service.mounts]
+            mounts = [_bind(source_of(mount), mount) for mount in service.mounts]
             services[node] = self._container(node, images[service.name], mounts)
             services[self.anchor_name(node)] = self._anchor(node, anchor_image, socket_source)
         networks = {"default", *self.original.settings.get("networks", ())}
@@ -78,7 +78,7 @@ class IsolatedProject:
             "container_name": self.container_name(node),
             "labels": self.labels,
             "network_mode": f"service:{self.anchor_name(node)}",
-            "volumes": [*mounts, *(volume for volume in settings.get("volumes", ()) if volume["type"] != "bind")],
+            "volumes": [*mounts, *self.services[node].volumes],
             "volumes_from": [self._first_node_in(text) for text in settings.get("volumes_from", ())],
             "sysctls": _sysctls(settings, of_network=False),
             "deploy": {"resources": settings.get("deploy", {}).get("resources", {})},
@@ -97,9 +97,9 @@ class IsolatedProject:
             "labels": self.labels,
             "entrypoint": ["python3", "-I", "-S", "-c", Path(anchor.__file__).read_text(), f"/sockets/{socket_name}"],
             "user": "0",
-            "cap_add": ["NET_ADMIN"],
+            "cap_add": ["NET_ADMIN", "NET_RAW"],
             "security_opt": ["label=disable"],  # SELinux would keep it from the folder of the sockets.
-            "volumes": [_bind(socket_source, Path("/sockets"), is_writable=True)],
+            "volumes": [_bind(socket_source, Mount(socket_source, Path("/sockets"), is_writable=True))],
             "networks": {name: {"aliases": aliases} for name in settings.get("networks") or ["default"]},
             "dns": [anchor.NAME_SERVER],
             "dns_search": ["."],
@@ -123,5 +123,7 @@ def _sysctls(service: Settings, *, of_network: bool) -> Settings:
     return {name: value for name, value in service.get("sysctls", {}).items() if name.startswith("net.") == of_network}
 
 
-def _bind(source: Path, target: Path, *, is_writable: bool) -> Settings:
-    return {"type": "bind", "source": str(source), "target": str(target), "read_only": not is_writable}
+def _bind(source: Path, mount: Mount) -> Settings:
+    bind = {"type": "bind", "source": str(source), "target": str(mount.target), "read_only": not mount.is_writable}
+    # Never "Z": replicas share a copy, and a label for one container would lock out the others.
+    return bind | ({"bind": {"selinux": "z", "create_host_path": True}} if mount.selinux else {})

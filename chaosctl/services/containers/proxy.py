@@ -5,7 +5,7 @@
 The listener tells which node has connected, and Linux tells where that node wanted to go. The proxy then connects from
 the same network, so the server sees the client's real address, and networks that Compose keeps apart stay apart.
 
-A connection to any other address is refused and named, unless the experiment allows it.
+A connection to any other address is refused and named, unless the experiment allows it. UDP is never allowed.
 """
 
 import socket
@@ -37,6 +37,9 @@ SO_ORIGINAL_DST = 80
 
 SOCKET_ADDRESS = struct.Struct(">2xH4s8x")
 """struct sockaddr_in: the port and the IP address."""
+
+UDP_PACKET = struct.Struct(">16x4s2xH")
+"""The headers of IP, without options, and of UDP: the address and the port of the receiver."""
 
 MAX_NAMED_CALLS = 10
 
@@ -94,13 +97,14 @@ class ContainerProxy(Carrier):
         await self._is_created.wait()
         async with trio.open_nursery() as nursery:
             for node in self._containers.project.services:
-                connections, questions = (
+                connections, questions, udp_packets = (
                     self._resources.enter_context(trio.socket.from_stdlib_socket(listener))
                     for listener in anchor.listeners(self._anchor_of(node))
                 )
                 serve = partial(self._serve_container, node, forwarder)
                 nursery.start_soon(trio.serve_listeners, serve, [trio.SocketListener(connections)])
                 nursery.start_soon(self._name_server.answer_questions, questions)
+                nursery.start_soon(self._name_refused_packets, node, udp_packets, run)
                 nursery.start_soon(self._containers.signals[node].apply, run.report)
 
     async def _serve_container(self, source: str, forwarder: Forwarder, stream: trio.SocketStream) -> None:
@@ -141,12 +145,23 @@ class ContainerProxy(Carrier):
             return
 
         (node,) = client.nodes
-        refusal = f'chaosctl refused a call of {node} to {address}. To permit it, set [system] allow = ["{address}"].'
+        advice = f'To permit it, set [system] allow = ["{address}"].'
+        self._name_refusal(node, f"chaosctl refused a call of {node} to {address}. {advice}", run)
+        client.reset()
+
+    async def _name_refused_packets(self, node: str, udp_packets: trio.socket.SocketType, run: Run) -> None:
+        while len(self._refusals) < MAX_NAMED_CALLS:
+            packed_host, port = UDP_PACKET.unpack((await udp_packets.recv(UDP_PACKET.size)).ljust(UDP_PACKET.size))
+            host = socket.inet_ntoa(packed_host)
+            if not host.startswith("127.") and host not in self._destinations:
+                address = f"{self._name_server.host_at(host)}:{port}"
+                self._name_refusal(node, f"chaosctl refused UDP from {node} to {address}.", run)
+
+    def _name_refusal(self, node: str, refusal: str, run: Run) -> None:
         if refusal not in self._refusals and len(self._refusals) < MAX_NAMED_CALLS:
             self._refusals.append(refusal)
             if run.labeller:
                 run.labeller.saw_refused_call(node, refusal)
-        client.reset()
 
     async def _has_keep_alive(self, endpoint: Endpoint) -> bool:
         """Look in the container's own network. There, a redirected connection does not show the proxy's port."""

@@ -88,6 +88,33 @@ def test_the_secret_in_a_build_argument_is_masked(containers_with, name):
     assert "sk_test_4eC39" not in mask("RUN ./configure sk_test_4eC39")
 
 
+@pytest.mark.parametrize(
+    ("name", "value", "secret"),
+    [
+        ("GITHUB_PAT", "Summer2024", "Summer2024"),
+        ("JWT_SIGNING_KEYS", "first2024,second2025", "first2024,second2025"),
+        ("ALERTS", "https://hooks.example.com/abc/Sesame", "Sesame"),
+        ("ALERTS", "https://chat.example.com/send?room=x7Kq2m", "x7Kq2m"),
+        ("ERRORS", "https://9f86d081884c7d65@errors.example.com/1", "9f86d081884c7d65"),
+        ("ACCOUNT", "AKIAIOSFODNN7EXAMPLE", "AKIAIOSFODNN7EXAMPLE"),
+        ("LICENCE", "550e8400-e29b-41d4-a716-446655440000", "446655440000"),
+        ("PARTNERS", '{"bank": "live_4eC39HqLyjWD"}', "4eC39HqLyjWD"),
+    ],
+)
+def test_a_secret_is_masked_by_its_name_or_its_look(containers_with, name, value, secret):
+    containers_with(environment={name: value})
+
+    assert secret not in mask(f"{name}={value}")
+
+
+def test_ordinary_settings_are_not_masked(containers_with):
+    values = ["utf8mb4", "HS256", "config.settings.local", "Europe/Berlin", "DjangoModelPermissions", "3.11.7", "512MB"]
+    values += ["http://api:8000/webhooks/payment", "postgresql+psycopg2://api/shop?sslmode=disable", "en_US.UTF-8"]
+    containers_with(environment={f"SETTING_{number}": value for number, value in enumerate(values)})
+
+    assert mask(values) == values
+
+
 @pytest.mark.parametrize("definition", [{"file": "token.txt"}, {"environment": "NPM", "content": "npm_7Hq2x"}])
 def test_a_secret_that_only_a_build_uses_is_masked(containers_with, definition):
     Path("token.txt").write_text("npm_7Hq2x\n")

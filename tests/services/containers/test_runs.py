@@ -204,6 +204,70 @@ def test_a_call_to_the_outside_arrives_only_if_the_file_allows_it(is_allowed):
     assert ("refused a call of api" in process.stdout) != is_allowed
 
 
+SEND_UDP = """
+import socket
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+udp.bind((socket.gethostbyname("api"), 8126))
+network = udp.getsockname()[0].rsplit(".", 2)[0]
+for host in (f"{network}.0.1", f"{network}.255.255", "255.255.255.255", "224.0.0.1", "statsd.example.com"):
+    udp.sendto(b"from a container", (host, 8125))
+socket.socket(type=socket.SOCK_DGRAM).sendto(b"inside", udp.getsockname())
+print(udp.recv(99), flush=True)
+"""
+
+RECEIVE_UDP = """
+import socket, sys
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.bind(("", 8125))
+print(flush=True)
+sys.stdin.read()
+udp.sendto(b"nothing", ("127.0.0.1", 8125))
+print(udp.recv(99).decode())
+"""
+
+
+@pytest.mark.conformance
+def test_udp_does_not_reach_the_engines_machine_and_is_named():
+    write_one_program(command=["sh", "-c", f"python3 /code/send.py; {HTTP_SERVER['command'][2]}"])
+    Path("send.py").write_text(SEND_UDP)
+    on_host = ["docker", "run", "--rm", "--interactive", "--network=host", "python:3.11", "python3", "-c", RECEIVE_UDP]
+    with subprocess.Popen(on_host, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as receiver:
+        receiver.stdout.readline()
+
+        process = chaosctl("run", "chaos.toml", "--all", "--set", "duration=1s")
+
+        assert receiver.communicate()[0] == "nothing\n"
+    assert "refused UDP from api to statsd.example.com:8125" in process.stdout
+    assert ".0.1:8125" in process.stdout
+    assert "b'inside'" in text_of_results()
+
+
+@pytest.mark.conformance
+def test_a_volume_that_is_bound_to_a_folder_is_copied_and_a_label_is_kept():
+    command = f"rm /data/litter; cat /data/greeting; {HTTP_SERVER['command'][2]}"
+    write_one_program(command=["sh", "-c", command], volumes=["data:/data", "./seed:/seed:ro,Z"])
+    options = {"type": "none", "o": "bind", "device": "./seed"}
+    Path("compose.override.yml").write_text(json.dumps({"volumes": {"data": {"driver_opts": options}}}))
+    Path("seed").mkdir()
+    Path("seed/greeting").write_text("hello from the folder\n")
+    Path("seed/litter").touch()
+
+    with subprocess.Popen([*CHAOSCTL, "run", "chaos.toml"], stdout=subprocess.DEVNULL) as process:
+        try:
+            wait_until(lambda: "hello from the folder" in text_of_logs())
+            (container,) = json.loads(docker("inspect", docker("ps", "--quiet", "--filter", "name=-api$").strip()))
+        finally:
+            process.terminate()
+
+    assert Path("seed/litter").exists()
+    assert [mount["Mode"] for mount in container["Mounts"] if mount["Destination"] == "/seed"] == ["ro,z"]
+
+
+def text_of_logs():
+    return "".join(log.read_text() for log in Path("results").rglob("stderr.log"))
+
+
 @pytest.mark.conformance
 @pytest.mark.parametrize(
     ("settings", "message"),
