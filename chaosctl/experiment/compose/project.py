@@ -10,7 +10,7 @@ import re
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -44,6 +44,14 @@ class Mount(msgspec.Struct, frozen=True):
     """For a secret or a config that has no file. `source` is then only a name."""
     selinux: str = ""
     """It is "z" if the engine must label it for all containers, and "Z" if for one."""
+
+
+class HostPort(NamedTuple):
+    """A TCP port of this machine that `docker compose up` would connect to the port `target` of a container."""
+
+    host: str
+    number: int
+    target: int
 
 
 class ComposeService(msgspec.Struct, frozen=True):
@@ -83,6 +91,19 @@ class ComposeService(msgspec.Struct, frozen=True):
         """The TCP ports in `ports`, by their numbers inside the container."""
         ports = [port["target"] for port in self.settings.get("ports", ()) if port.get("protocol", "tcp") == "tcp"]
         return list(dict.fromkeys(ports))
+
+    @property
+    def host_ports(self) -> list[HostPort]:
+        """The entries of `ports` that have a fixed number on this machine."""
+        ports = []
+        for port in self.settings.get("ports", ()):
+            first, _, last = str(port.get("published") or 0).partition("-")
+            if int(first) and port.get("protocol", "tcp") == "tcp":
+                host = port.get("host_ip") or "localhost"
+                ports += [
+                    HostPort(host, number, port["target"]) for number in range(int(first), int(last or first) + 1)
+                ]
+        return ports
 
     @property
     def exposed_ports(self) -> list[int]:

@@ -46,6 +46,7 @@ SUBJECT_KEYS: dict[tuple[str, ...], str] = {
     ("system", "environment"): "needs a service with `start`.",
     ("system", "skip"): "needs `compose`.",
     ("system", "allow"): "needs `compose`.",
+    ("system", "scenario_network"): "needs `compose`.",
     ("stepwise",): "needs [system.service].",
     ("expect", "promise"): "needs [system.service].",
 }

@@ -34,6 +34,7 @@ class ServicesScope(Scope):
         ("system", "environment"),
         ("system", "skip"),
         ("system", "allow"),
+        ("system", "scenario_network"),
         ("stepwise",),
         ("expect", "promise"),
     )
@@ -64,7 +65,7 @@ class ServicesScope(Scope):
         self._check_promises()
         self._check_stepwise()
         system = self.experiment.system
-        for key in ("skip", "allow"):
+        for key in ("skip", "allow", "scenario_network"):
             if getattr(system, key) and not system.compose:
                 self.diagnostics.add(("system", key), SUBJECT_KEYS["system", key], at_key=True)
         if system.environment and not any(service.start or service.container for service in system.services.values()):

@@ -11,7 +11,7 @@ A connection to any other address is refused and named, unless the experiment al
 import socket
 import struct
 from collections.abc import Collection, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
@@ -20,6 +20,7 @@ from typing import NamedTuple
 import trio
 
 from chaosctl.experiment.model import SystemTable
+from chaosctl.experiment.services.placeholders import placeholders
 from chaosctl.services.containers import anchor
 from chaosctl.services.containers.container import Container
 from chaosctl.services.containers.engine import ContainerSignals
@@ -27,6 +28,7 @@ from chaosctl.services.containers.name_server import NameServer
 from chaosctl.services.containers.project import Containers
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import Carrier, Run
+from chaosctl.services.linux.scenario_network import Forward, isolating_scenarios
 from chaosctl.services.linux.tcp_pipe import Endpoint, Segment
 from chaosctl.services.linux.tcp_proxy import Forwarder, TcpProxy
 from chaosctl.services.linux.tcp_table import parse_tcp_table
@@ -56,18 +58,21 @@ class ContainerProxy(Carrier):
 
     def __init__(self, system: SystemTable, port_numbers: list[int], containers: Containers) -> None:
         self._nodes = system.node_names()
-        self._resources = ExitStack()
-        # Only the adapters need ports on this machine. A `TcpProxy` provides them, and has nothing to carry.
-        ports = self._resources.enter_context(TcpProxy(self._nodes, port_numbers, is_private=True))
-        self.port_mappings = ports.port_mappings
-        self.namespaces = ports.namespaces
-        self._resources.callback(containers.remove)
         self._containers = containers
         self._name_server = NameServer()
         self._allowed = [pattern.lower() for pattern in system.allow]  # Such as "10.0.0.7" or "*.example.com:443".
         self._destinations: dict[str, _Destination] = {}  # By IP address.
         self._refusals: list[str] = []
         self._is_created = trio.Event()
+        with ExitStack() as resources:
+            # Only the adapters need ports on this machine. A `TcpProxy` provides them, and has nothing to carry.
+            ports = resources.enter_context(TcpProxy(self._nodes, port_numbers, is_private=True))
+            self.port_mappings = ports.port_mappings
+            self.namespaces = ports.namespaces
+            resources.callback(containers.remove)
+            if any(table.entry for table in system.services.values()):
+                resources.enter_context(self._isolating_scenarios(system))
+            self._resources = resources.pop_all()
 
     def __enter__(self) -> "ContainerProxy":
         return self
@@ -162,6 +167,36 @@ class ContainerProxy(Carrier):
             self._refusals.append(refusal)
             if run.labeller:
                 run.labeller.saw_refused_call(node, refusal)
+
+    def _isolating_scenarios(self, system: SystemTable) -> AbstractContextManager[None]:
+        """Have the ports that the user's project publishes lead to this run. Raises RunError."""
+        project = self._containers.project
+        http_ports: dict[int, None] = {}  # A set, in order.
+        forwards: dict[int, Forward] = {}
+        for name, (node, *_others) in system.replicas().items():
+            table = system.services[name]
+            entry_ports = [match["port"] for match in placeholders(table.ready)] if table.entry else []
+            for port in project.services[node].host_ports:
+                if str(port.target) in entry_ports:
+                    http_ports[port.number] = None
+                else:
+                    forwards[port.number] = partial(self._serve_scenario, node, port.target)
+        # Also those of skipped services.
+        all_ports = [port for service in project.original.services.values() for port in service.host_ports]
+        real = [Address(port.host, port.number) for port in all_ports]
+        forwards = {number: forward for number, forward in forwards.items() if number not in http_ports}
+        return isolating_scenarios(list(http_ports), forwards, real, is_wanted=system.scenario_network != "shared")
+
+    async def _serve_scenario(self, node: str, port: int, stream: trio.SocketStream) -> None:
+        """Pass a connection to a published port on, such as that of a fixture to the database."""
+        client = Endpoint(stream, [])
+        host = next(destination.host for destination in self._destinations.values() if destination.node == node)
+        with (
+            _resetting_on_error(client),
+            trio.socket.from_stdlib_socket(anchor.new_socket(self._anchor_of(node))) as upstream,
+        ):
+            await upstream.connect((host, port))
+            await _forward_without_faults(client, Endpoint(trio.SocketStream(upstream), [node]))
 
     async def _has_keep_alive(self, endpoint: Endpoint) -> bool:
         """Look in the container's own network. There, a redirected connection does not show the proxy's port."""

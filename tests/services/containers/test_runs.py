@@ -2,10 +2,12 @@
 
 import json
 import os
+import select
 import shutil
 import signal
 import socket
 import subprocess
+import sys
 import threading
 from itertools import pairwise
 from pathlib import Path
@@ -155,6 +157,43 @@ def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_i
 
     unseen = chaosctl("explore", "compose.yaml", "--json", "--limit=1", '--set=system.services.store.kind=""', *REDEEM)
     assert 'Set system.services.store.kind = "postgresql"' in json.loads(unseen.stdout)["gaps"][0]
+
+
+@pytest.fixture
+def real_stack(monkeypatch):
+    """Listen at the ports that the vouchers publish, and return the two sockets."""
+    with socket.create_server(("", 0)) as http, socket.create_server(("127.0.0.1", 0)) as database:
+        monkeypatch.setenv("HTTP_PORT", str(http.getsockname()[1]))
+        monkeypatch.setenv("DATABASE_PORT", str(database.getsockname()[1]))
+        yield http, database
+
+
+@pytest.mark.conformance
+def test_a_scenario_with_fixed_ports_reaches_the_run_and_not_the_real_stack(real_stack):
+    copy_project("vouchers")
+
+    process = chaosctl("explore", "compose.yaml", "--", sys.executable, "scenario.py")
+
+    assert process.returncode == ExitCode.REGRESSED, process.stdout + process.stderr
+    assert select.select(real_stack, [], [], 0)[0] == []
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_chosen", [True, False])
+def test_without_a_network_of_its_own_no_scenario_starts_beside_the_real_stack(real_stack, is_chosen):
+    copy_project("vouchers")
+    real_stack[0].close()
+    forbid_namespaces = 'echo 0 > /proc/sys/user/max_net_namespaces; exec "$@"'
+    prefix = [] if is_chosen else ["unshare", "--map-root-user", "sh", "-c", forbid_namespaces, "-"]
+    options = ["--set=system.scenario_network=shared"] * is_chosen
+
+    command = [*prefix, *CHAOSCTL, "explore", "compose.yaml", *options, "--", "touch", "started"]
+    process = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    assert process.returncode == ExitCode.RUN_ERROR
+    assert f"publishes port {os.environ['DATABASE_PORT']}, and something answers" in process.stderr
+    assert ("remove system.scenario_network" if is_chosen else "user.max_net_namespaces") in process.stderr
+    assert not Path("started").exists()
 
 
 @pytest.mark.conformance
