@@ -186,6 +186,8 @@ class ContainerTable(Table):
     """The services that it may call. The default faults hit these links."""
     restarts: bool = False
     """Whether it has `restart`. It may then exit at its first start, until what it waits for is there."""
+    command: list[str] = []
+    """For the container that runs a `before_start`: that command."""
 
 
 class FileTable(Table):
@@ -233,6 +235,9 @@ class ServiceTable(Table):
     after: str | None = None
     """With `once`: run when this program is first ready, before its `setup`, and with its `{data}`, ports and `files`.
     For a command that needs the running application, such as one that registers a user."""
+    before_start: list[str] | None = Field(None, min_length=1)
+    """For a program of a Compose project: a command that runs once, as `docker compose run` would run it, before the
+    programs start. For example, `["python", "manage.py", "migrate"]`."""
     stub: bool = False
     """The program stands in for an outside API. chaosctl chooses faults for the calls to it, and none inside it."""
     leave_out: bool = False

@@ -56,6 +56,7 @@ def host_on_processes(
     main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, search: Search | None
 ) -> None:
     """Run `main` on real processes and update `status`. No process outlives the call."""
+    from chaosctl.runner.application.logs import quoting_logs
     from chaosctl.runner.runtimes.processes import Processes
     from chaosctl.runner.runtimes.supervisor import Supervisor, remove_data
 
@@ -69,7 +70,8 @@ def host_on_processes(
             async with Processes(supervisor, slowdown=folder.slowdown) as runtime, trio.open_nursery() as nursery:
                 conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), search)
                 nursery.start_soon(conductor.deployment.carry_traffic, runtime)
-                await _run_and_update_status(main, conductor, status)
+                async with quoting_logs():
+                    await _run_and_update_status(main, conductor, status)
                 nursery.cancel_scope.cancel()
 
     try:

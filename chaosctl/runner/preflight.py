@@ -20,7 +20,9 @@ from chaosctl.analysis.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.experiment.model import SystemTable
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.runner.application.application import Application
+from chaosctl.runner.application.logs import FailsWithoutFault, LogMark
 from chaosctl.runner.application.traffic import Traffic
+from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.key_value import KeyValueOptions
 from chaosctl.runner.workloads.maelstrom import GSet
@@ -216,12 +218,12 @@ class WorkloadPreflight:
         return None
 
 
-async def try_application(application: Application, traffic: Traffic, clients: Clients) -> None:
+async def try_application(application: Application, traffic: Traffic, clients: Clients, members: Members) -> None:
     """Have each operation of the file succeed once, and find its effects. Raises RunError otherwise."""
     queries = application.queries
     await queries.ignore_existing_ids()
     for name in application.experiment.system.operations():
-        await _send_until_ok(name, application, clients)
+        await _send_until_ok(name, application, clients, members)
     try:
         await application.wait_for_first_effects()
     except RunError:
@@ -230,10 +232,11 @@ async def try_application(application: Application, traffic: Traffic, clients: C
     queries.check_redis_databases(traffic.redis_databases)
 
 
-async def _send_until_ok(operation: str, application: Application, clients: Clients) -> None:
+async def _send_until_ok(operation: str, application: Application, clients: Clients, members: Members) -> None:
     system = application.experiment.system
     deadline = trio.current_time() + application.timeout_ns / NS_PER_S
     while True:
+        log_mark = LogMark(members)
         # Each attempt has a new ID. The field "preflight" has the adapter explain what is wrong with the answer.
         row = await clients.complete(replace(application.workload.scripted(operation, None), extra={"preflight": {}}))
         if row.type == "ok":
@@ -241,7 +244,7 @@ async def _send_until_ok(operation: str, application: Application, clients: Clie
         if _is_unsupported(row) or trio.current_time() > deadline:
             service = next(name for name, table in system.services.items() if row.f in table.operations)
             why = _error_text(row, timeout_text="no answer within workload.timeout")
-            raise RunError(f"{'.'.join(system.path_of(service))}.operations.{row.f}: {why}")
+            raise FailsWithoutFault(f"{'.'.join(system.path_of(service))}.operations.{row.f}: {why}", log_mark)
         await trio.sleep(APPLICATION_RETRY_S)
 
 

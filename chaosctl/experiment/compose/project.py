@@ -60,6 +60,8 @@ class ComposeService(msgspec.Struct, frozen=True):
     name: str
     settings: Settings
     mounts: list[Mount]
+    is_one_off: bool = False
+    """Whether this is a further container, as of `docker compose run`. It has none of the service's addresses."""
 
     @property
     def environment(self) -> dict[str, str]:
@@ -121,7 +123,7 @@ class ComposeService(msgspec.Struct, frozen=True):
 
     @property
     def fixed_addresses(self) -> list[str]:
-        networks = self.settings.get("networks", {}).values()
+        networks = () if self.is_one_off else self.settings.get("networks", {}).values()
         return [network["ipv4_address"] for network in networks if network and "ipv4_address" in network]
 
     def variable(self, *names: str) -> str:

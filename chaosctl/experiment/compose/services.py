@@ -43,6 +43,8 @@ from chaosctl.support.text import shell_argument
 START_TIMEOUT_S = 60.0
 """For a container, unless its health check allows more."""
 
+ONCE_TIMEOUT = "5m"
+
 ONE_OFF_NAME = re.compile(r"migrat|(^|[-_.])(init|seed|seeder|setup|bootstrap|flyway|liquibase)($|[-_.])|^create")
 """A service with such a name and no published port is taken to run once, even if no other one waits for its end."""
 
@@ -82,6 +84,8 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     tables = {name: _merge(table, own_tables.get(name, {})) for name, table in derived_tables.items()}
     _add_http_addresses(tables, services, diagnostics)
     _link_unmentioned_services(tables)
+    for name in programs_among(tables):
+        _add_command_before_start(name, tables, own_tables.get(name, {}).get("start_timeout", ONCE_TIMEOUT))
     system["services"] = tables
 
 
@@ -196,7 +200,7 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
     )
     kind = kind_of(service, project)
     if is_awaited or (not kind and ONE_OFF_NAME.search(service.name) and not service.published_ports):
-        return table | {"once": True, "start_timeout": duration_text(5 * START_TIMEOUT_S)}
+        return table | {"once": True, "start_timeout": ONCE_TIMEOUT}
 
     if kind:
         table["kind"] = kind
@@ -239,6 +243,31 @@ def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
         if (table.get("kind") or table.get("stub")) and not is_mentioned:
             for program in programs:
                 program["container"]["uses"].append(name)
+
+
+def _add_command_before_start(name: str, tables: dict[str, TomlTable], start_timeout: object) -> None:
+    """Add a service with `once` for a program's `before_start`. All wait for it, except those that it needs itself."""
+    table = tables[name]
+    command = table.get("before_start")
+    if not isinstance(command, list) or not _as_texts(command):
+        return
+    container = table["container"]
+    needed = [*container["needs"], *(other for other in tables if tables[other].get("kind"))]
+    for other in needed:  # The list grows.
+        needed += [indirect for indirect in tables[other]["container"]["needs"] if indirect not in needed]
+
+    own_name = f"{name}-before-start"
+    while own_name in tables:
+        own_name += "_"
+    needs = list(container["needs"])
+    for other in tables.keys() - needed:
+        tables[other]["container"]["needs"].append(own_name)
+    tables[own_name] = {
+        "once": True,
+        "container": {"service": container["service"], "needs": needs, "command": list(command)},
+        "environment": table.get("environment", {}),
+        "start_timeout": start_timeout,
+    }
 
 
 # The key `ready`, which says where clients send their requests.

@@ -60,6 +60,8 @@ def compose_starter(file: Path) -> dict[Path, str]:
         lines.append("# No service publishes an HTTP port. Choose which gets the requests, and fill in its PORT.")
         lines += [f'# {toml_key(name)}.ready = "http://{{listen:PORT}}"' for name in ranked_programs(tables, services)]
 
+    for name in [choice.service for choice in entry_choices(tables, services)][:1]:
+        lines.append(f'# {toml_key(name)}.before_start = ["python", "manage.py", "migrate"]  # If you run it by hand.')
     lines.append("# chaosctl has recognised the following. To overrule a line, remove its # and change it.")
     for name, table in tables.items():
         keys = [key for key in ("kind", "once", "stub") if key in table]

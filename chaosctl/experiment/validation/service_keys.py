@@ -81,7 +81,7 @@ class _Service:
         if self.system.compose:
             self._check_container()
         else:
-            self.reject_keys(("container", "url"), "needs `system.compose`.")
+            self.reject_keys(("container", "url", "before_start"), "needs `system.compose`.")
 
     def path(self, *keys: str | int) -> KeyPath:
         return ("system", "services", self.name, *keys)
@@ -152,7 +152,7 @@ class _Server(_Service):
             return
 
         problem = "cannot stand beside `kind`, which already describes the system."
-        self.reject_keys((*START_KEYS, *HTTP_KEYS, "member", "stub", "entry"), problem)
+        self.reject_keys((*START_KEYS, *HTTP_KEYS, "member", "stub", "entry", "before_start"), problem)
         check_options(server_class.Options, self.table.options, self.path("options"), self.diagnostics)
 
         is_one_node = len(self.system.replicas().get(self.name, [self.name])) == 1

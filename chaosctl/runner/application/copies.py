@@ -98,7 +98,7 @@ class Copies:
         if log.hang:
             raise copy.hang_error(log.hang)
         if log.errors:
-            advice = "See the application's stderr.log, or raise workload.timeout"
+            advice = "Mend the application, or raise workload.timeout"
             raise copy.error(f"fails without any fault: {log.errors[0]}", advice)
         copy.require_passed(is_first=is_first)
         if not log.sent:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.analysis.history.records import Operation
+from chaosctl.runner.application.logs import LogMark
 from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.runtimes.supervisor import REQUEST_FILE_PREFIX
@@ -53,6 +54,7 @@ class Relay:
 
         `refusals` are the statuses with which a healthy application says "no" to a scenario. Default: nearly all 4xx.
         """
+        request.log_mark = LogMark(self._members)
         if request.http is None:
             row = await self._clients.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
             return Answer("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)

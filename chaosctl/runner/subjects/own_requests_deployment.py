@@ -64,7 +64,7 @@ class OwnRequestsDeployment(ServiceDeployment):
             await super().carry_traffic(runtime)
 
     async def preflight(self) -> None:
-        await try_application(self.application, self.traffic, self.parts.clients)
+        await try_application(self.application, self.traffic, self.parts.clients, self.parts.members)
 
     async def prepare_load(self) -> None:
         """Add the scenario to the workload, and choose the rate if the file has none."""

@@ -89,9 +89,9 @@ class IsolatedProject:
     def _anchor(self, node: str, image: str, socket_source: Path) -> Settings:
         service = self.services[node]
         settings = service.settings
-        aliases = [*service.host_names, *self._link_aliases(service)]
+        aliases = [] if service.is_one_off else [*service.host_names, *self._link_aliases(service)]
         socket_name = Path(self.anchor_socket(node)).name
-        return {key: settings[key] for key in NETWORK_KEYS if key in settings} | {
+        return {key: settings[key] for key in NETWORK_KEYS if settings.get(key)} | {
             "image": image,
             "container_name": self.anchor_name(node),
             "labels": self.labels,

@@ -75,7 +75,10 @@ class Containers:
         if unsafe := why_unsafe(service, original):
             raise RunError(f"{file}: {service.name} now {unsafe}.")
         added = masking.expand(({} if table.kind else self._system.environment) | table.environment)
-        return replace(service, settings=service.settings | {"environment": service.environment | added})
+        settings = service.settings | {"environment": service.environment | added}
+        if command := table.container.command:
+            settings |= {"command": masking.expand(command), "hostname": None}
+        return replace(service, settings=settings, is_one_off=bool(command))
 
     def container_of(self, node: str) -> Container:
         """Return what the adapter of a node must know. It has only a reference to the password of a server."""

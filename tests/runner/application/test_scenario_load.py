@@ -104,6 +104,14 @@ def test_an_unusable_scenario_gets_no_verdict(run, command, error):
         run(f'workload.scenario=["sh", "-c", "{command}"]', 'recovery_timeout="2s"', 'workload.timeout="1s"')
 
 
+def test_a_request_that_fails_without_a_fault_comes_with_the_log_from_that_moment(run):
+    scenario = "curl {url}/earlier; curl --request PUT {url}/orders"
+    with pytest.raises(RunError, match=r"(?s)has logged:.*api: .*Unsupported method") as error:
+        run(f'workload.scenario=["sh", "-c", "{scenario}"]')
+
+    assert "GET /earlier" not in str(error.value)
+
+
 def test_a_program_can_run_once_between_the_start_and_the_setup(run, tmp_path):
     post = "import sys, urllib.request as http; http.urlopen(sys.argv[1], b'')"
     register = f'{{ start = ["python3", "-c", "{post}", "http://{{listen:80}}/users"], once = true, after = "api" }}'

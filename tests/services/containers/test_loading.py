@@ -137,6 +137,20 @@ def test_the_file_can_overrule_each_guess():
     assert system.node_names() == ["api", "cache", "db", "init"]
 
 
+def test_all_programs_wait_for_a_command_before_start_except_those_that_it_needs():
+    services = {
+        "api": API | {"depends_on": ["vault"]},
+        "worker": {"image": "own"},
+        "vault": {"image": "own"},
+        "db": {"image": "postgres"},
+    }
+    experiment = load_project(services, *(f'system.services.{name}.before_start=["up"]' for name in ("api", "vault")))
+
+    order = [["db"], ["vault-before-start"], ["vault"], ["api-before-start"], ["api", "worker"]]
+    assert experiment.system.services_in_start_order() == order
+    assert load(dump(experiment), catalogue()) == experiment
+
+
 def test_what_could_touch_real_data_is_refused_all_at_once():
     os.makedirs("sockets/postgresql")
     os.mknod("sockets/postgresql/.s.PGSQL.5432", stat.S_IFSOCK)

@@ -146,6 +146,7 @@ def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accep
     assert chaosctl("explore", "compose.yaml", "--set", accept, *command).returncode == ExitCode.PASSED
 
 
+MIGRATE = '--set=system.services.api.before_start=["migrate"]'
 REDEEM = ["--", "curl", "--fail", "--silent", "--request", "POST", "{url}/redeem/{id}"]
 
 
@@ -153,10 +154,23 @@ REDEEM = ["--", "curl", "--fail", "--silent", "--request", "POST", "{url}/redeem
 def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_is_named():
     copy_project("vouchers")
 
-    assert chaosctl("explore", "compose.yaml", *REDEEM).returncode == ExitCode.REGRESSED
+    assert chaosctl("explore", "compose.yaml", MIGRATE, *REDEEM).returncode == ExitCode.REGRESSED
 
-    unseen = chaosctl("explore", "compose.yaml", "--json", "--limit=1", '--set=system.services.store.kind=""', *REDEEM)
+    no_kind = '--set=system.services.store.kind=""'
+    unseen = chaosctl("explore", "compose.yaml", "--json", "--limit=1", MIGRATE, no_kind, *REDEEM)
     assert 'Set system.services.store.kind = "postgresql"' in json.loads(unseen.stdout)["gaps"][0]
+
+
+@pytest.mark.conformance
+def test_a_request_that_fails_without_the_migration_shows_the_log_of_that_moment():
+    copy_project("vouchers")
+
+    process = chaosctl("explore", "compose.yaml", *REDEEM)
+
+    assert process.returncode == ExitCode.RUN_ERROR
+    assert 'api: psycopg.errors.UndefinedTable: relation "redeemed" does not exist' in process.stderr
+    assert "before_start" in process.stderr
+    assert "ready to accept connections" not in process.stderr
 
 
 @pytest.fixture
@@ -172,7 +186,7 @@ def real_stack(monkeypatch):
 def test_a_scenario_with_fixed_ports_reaches_the_run_and_not_the_real_stack(real_stack):
     copy_project("vouchers")
 
-    process = chaosctl("explore", "compose.yaml", "--", sys.executable, "scenario.py")
+    process = chaosctl("explore", "compose.yaml", MIGRATE, "--", sys.executable, "scenario.py")
 
     assert process.returncode == ExitCode.REGRESSED, process.stdout + process.stderr
     assert select.select(real_stack, [], [], 0)[0] == []

@@ -166,12 +166,12 @@ def validate_json(path: Path, content: object, schema: type[T]) -> T:
         raise invalid_file_error(path, f"invalid run file: {error}") from error
 
 
-def read_log_tail(log: Path) -> list[str]:
-    """Return the tail of a log of any size, or no lines if it cannot be read."""
+def read_log_tail(log: Path, offset: int = 0) -> list[str]:
+    """Return the tail of a log of any size, from `offset` at the earliest, or no lines if it cannot be read."""
     try:
         with log.open("rb") as file:
             size = file.seek(0, os.SEEK_END)
-            file.seek(max(0, size - MAX_LOG_TAIL_BYTES))
+            file.seek(max(offset, size - MAX_LOG_TAIL_BYTES))
             return file.read().decode(errors="replace").splitlines()
     except OSError:
         return []

@@ -1,4 +1,4 @@
-# A database that the project builds, and that only variables name.
+# A database that the project builds, and that only variables name. People run the migration by hand.
 services:
   store:
     build: db
@@ -7,7 +7,8 @@ services:
     healthcheck: { test: pg_isready -h 127.0.0.1, interval: 2s, retries: 100 }
   api:
     image: python:3.11
-    command: sh -c "python3 /vouchers.py migrate && exec python3 /vouchers.py serve"
+    entrypoint: [python3, /vouchers.py]
+    command: serve
     environment: *login
     volumes: ["./vouchers.py:/vouchers.py:ro"]
     ports: ["${HTTP_PORT:-8000}:8000"]

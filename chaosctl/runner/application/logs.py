@@ -1,0 +1,79 @@
+"""Shows what an application has logged since a request, if that fails without any fault.
+
+The answer is often a bare "500", and only the log says why: a table is missing, or a setting.
+"""
+
+import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import trio
+
+from chaosctl.analysis.history.files.folder import read_log_tail
+from chaosctl.runner.cluster.members import Members
+from chaosctl.support.errors import RunError
+from chaosctl.support.text import printable
+
+FIRST_LINES, LAST_LINES = 3, 5
+"""Per node. Some languages print the cause first, and others last."""
+
+MAX_LINE_CHARS = 200
+
+LOG_DELAY_S = 0.5
+"""Many servers log an error after they have answered, and the lines of a container take a moment more."""
+
+MISSING_TABLE = re.compile(r"relation .* does not exist|table .* doesn't exist|no such table", re.IGNORECASE)
+
+
+class LogMark:
+    """A moment in the logs of all nodes: the one at which it was made."""
+
+    def __init__(self, members: Members) -> None:
+        self._offsets: dict[Path, int] = {}
+        for node in members.names:
+            log = members.data_directory(node).with_name("stderr.log")
+            with suppress(OSError):
+                self._offsets[log] = log.stat().st_size
+
+    def lines(self) -> list[str]:
+        """Return a few of the lines that were logged since, such as "api: KeyError: 'cart'". Secrets are masked."""
+        quoted = []
+        for log, offset in self._offsets.items():
+            lines = [line for line in read_log_tail(log, offset) if line.strip()]
+            if len(lines) > FIRST_LINES + LAST_LINES:
+                lines = [line for line in lines if not line[0].isspace()] or lines  # Without the frames of a stack.
+            if len(lines) > FIRST_LINES + LAST_LINES:
+                lines = [*lines[:FIRST_LINES], "...", *lines[-LAST_LINES:]]
+            quoted += [f"{log.parent.name}: {printable(line.expandtabs(), MAX_LINE_CHARS)}" for line in lines]
+        return quoted
+
+
+class FailsWithoutFault(RunError):
+    """A request has failed before any fault. `quoting_logs` adds what the application has logged since `mark`."""
+
+    def __init__(self, text: str, mark: LogMark | None = None) -> None:
+        super().__init__(text)
+        self.mark = mark
+
+
+@asynccontextmanager
+async def quoting_logs() -> AsyncIterator[None]:
+    """Surround a run, while its nodes still live."""
+    try:
+        yield
+    except* FailsWithoutFault as errors:
+        error: BaseException = errors
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        assert isinstance(error, FailsWithoutFault), "the group has no others"
+        await trio.sleep(LOG_DELAY_S)
+        raise RunError(_with_lines(str(error), error.mark.lines() if error.mark else [])) from None
+
+
+def _with_lines(problem: str, lines: list[str]) -> str:
+    if lines:
+        problem += "\n  ".join(["\nSince that request, the application has logged:", *lines])
+    if any(map(MISSING_TABLE.search, lines)):
+        problem += "\nTo run a migration first, use `before_start` under Compose, and otherwise a service with `once`."
+    return problem
