@@ -25,6 +25,9 @@ OVERRIDE_FILES = tuple(name.replace(".", ".override.") for name in DEFAULT_FILES
 COMPOSE_CONTENT = re.compile(r"^services:\s*(#.*\n\s*)*[^-#\s]|^include:", re.MULTILINE)
 """Other tools have the key `services` too, but for a list."""
 
+COMMAND_PID_VARIABLE = "CHAOSCTL_COMMAND_PID"
+"""Names the process that has first read a project. Its workers inherit it, and so share the images that one builds."""
+
 CONFIG_TIMEOUT_S = 60
 
 MAX_QUOTED_FILE_BYTES = 64 * 1024
@@ -195,6 +198,7 @@ def with_override_file(files: Sequence[Path]) -> list[Path]:
 
 def read_project(files: Sequence[Path], variables: Mapping[str, str]) -> ComposeProject:
     """Have Compose read its files, with more environment variables. Raises BadInput or MissingRequirement."""
+    os.environ.setdefault(COMMAND_PID_VARIABLE, str(os.getpid()))
     files = with_override_file(files)
     # Compose writes each dollar sign twice, so that its output is a valid file again.
     settings = json.loads(_run_config(files, variables, "--format", "json").replace("$$", "$"))

@@ -8,11 +8,14 @@ Each has a label with the name of its *owner*, which is one process of chaosctl.
 
 An owner shows that it lives with a *lease*: a container that ends when its stdin closes. A process ID would not do,
 because owners may run in containers of their own. The lease is the first thing that an owner creates.
+
+Several owners may use one image. Each has a tag on it that begins with its name, and removes only that tag.
 """
 
 import atexit
 import json
 import os
+import re
 import secrets
 import shutil
 import signal
@@ -28,11 +31,13 @@ from pathlib import Path
 
 import trio
 
-from chaosctl.services.containers.engine import Engine, connect_to_engine, with_last_lines
+from chaosctl.services.containers.engine import Engine, connect_to_engine, tags_of, with_last_lines
 from chaosctl.services.linux.programs import python_command
 from chaosctl.support.errors import MissingRequirement, RunError
 
 OWNER_LABEL = "chaosctl.owner"
+
+OUR_TAG = re.compile(r"(chaosctl-[0-9a-f]{8}):")
 
 MAX_REMOVAL_ROUNDS = 20
 ROUND_PAUSE_S = 0.5
@@ -49,6 +54,7 @@ class Owner:
 
     def __init__(self) -> None:
         self.name = f"chaosctl-{secrets.token_hex(4)}"
+        self._pid = os.getpid()
         self.labels = {OWNER_LABEL: self.name}
         self.folder = _folder_of(self.name)
         self._lease: subprocess.Popen[bytes] | None = None
@@ -104,6 +110,8 @@ class Owner:
         return result.returncode, result.stdout.decode(errors="replace")
 
     def _close(self) -> None:
+        if os.getpid() != self._pid:  # A forked child has inherited this call.
+            return
         with suppress(KeyboardInterrupt):  # The clean-up process then takes over.
             _remove_owner(self.name)
             os.killpg(self._clean_up.pid, signal.SIGKILL)
@@ -117,15 +125,18 @@ def this_owner() -> Owner:
     return Owner()
 
 
-def remove_labelled(engine: Engine, label: str) -> None:
-    """Remove all that has a label such as "name=value". Blocks."""
-    filters = {"label": label}
+os.register_at_fork(after_in_child=this_owner.cache_clear)
+
+
+def remove_labelled(engine: Engine, label: str, value: str) -> None:
+    """Remove all that has this value in a label. Blocks."""
+    filters = {"label": f"{label}={value}"}
     remove_container = partial(engine.remove_container, v=True, force=True)
     for round_number in range(MAX_REMOVAL_ROUNDS):  # A removal fails while the engine still works on that thing.
         containers = [container["Id"] for container in engine.containers(all=True, filters=filters)]
         networks = [network["Id"] for network in engine.networks(filters=filters)]
         volumes = [volume["Name"] for volume in engine.volumes(filters=filters)["Volumes"] or ()]
-        images = [image["Id"] for image in engine.images(filters=filters)]
+        images = [name for name, owner in _owners_of_images(engine).items() if owner == value]
         if not (containers or networks or volumes or images):
             return
         if round_number:
@@ -151,11 +162,22 @@ def _remove_orphans(engine: Engine) -> None:
     # List the things before the leases. An owner that starts in between is then not seen at all.
     filters = {"label": OWNER_LABEL}
     things = [*engine.networks(filters=filters), *(engine.volumes(filters=filters)["Volumes"] or ())]
-    things += [*engine.images(filters=filters), *engine.containers(all=True, filters=filters)]
-    for name in {thing["Labels"][OWNER_LABEL] for thing in things}:
+    things += engine.containers(all=True, filters=filters)
+    for name in {*(thing["Labels"][OWNER_LABEL] for thing in things), *_owners_of_images(engine).values()}:
         leases = engine.containers(all=True, filters={"name": f"^/{name}$"})
         if not any(map(_is_alive, leases)):
             _remove_owner(name)
+
+
+def _owners_of_images(engine: Engine) -> dict[str, str]:
+    """Return the owner of each tag of our images. An interrupted build has no tag, and is listed by its ID."""
+    owners = {}
+    for image in engine.images(filters={"label": OWNER_LABEL}):
+        tags = tags_of(image)
+        owners |= {tag: match[1] for tag in tags if (match := OUR_TAG.search(tag))}
+        if not tags:
+            owners[image["Id"]] = image["Labels"][OWNER_LABEL]
+    return owners
 
 
 def _is_alive(lease: dict[str, str]) -> bool:
@@ -165,7 +187,7 @@ def _is_alive(lease: dict[str, str]) -> bool:
 
 def _remove_owner(name: str) -> None:
     with suppress(OSError, MissingRequirement), connect_to_engine() as engine:  # The engine may have stopped.
-        remove_labelled(engine, f"{OWNER_LABEL}={name}")
+        remove_labelled(engine, OWNER_LABEL, name)
     shutil.rmtree(_folder_of(name), ignore_errors=True)
 
 

@@ -61,6 +61,11 @@ def with_last_lines(problem: str, log: str) -> str:
     return "\n    ".join([f"{problem} Its last lines:", *lines]) if lines else problem
 
 
+def tags_of(image: dict[str, Any]) -> list[str]:
+    """Return the tags of an image in the engine's list."""
+    return [tag for tag in image["RepoTags"] or () if tag != "<none>:<none>"]
+
+
 def path_on_engine(engine: Engine, path: Path) -> Path:
     """Return the path at which the engine finds one of our folders. It differs if chaosctl runs in a container."""
     if not Path("/.dockerenv").exists():

@@ -2,16 +2,27 @@
 
 A service with `build` gets a tag of our own, so that the user's images stay as they are. The tag is a digest of the
 settings, so services with the same `build` share one image.
+
+Runs side by side share it too. One builds, and the others wait and then add their own tags. The engine removes an
+image with its last tag. A run takes only an image whose build began after its own command did: an older one may have
+code that the user has changed since.
 """
 
 import hashlib
 import json
+import os
 import re
-from contextlib import suppress
+import socket
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Settings
+import trio
+
+from chaosctl.experiment.compose.project import COMMAND_PID_VARIABLE, ComposeProject, ComposeService, Settings
 from chaosctl.services.containers.cleanup import Owner
-from chaosctl.services.containers.engine import Engine, with_last_lines
+from chaosctl.services.containers.engine import Engine, tags_of, with_last_lines
 from chaosctl.services.containers.isolation import IsolatedProject
 from chaosctl.support import progress
 from chaosctl.support.errors import RunError
@@ -21,10 +32,18 @@ ANCHOR_IMAGE = "python:3-alpine"
 
 RECENT_PYTHON = r"python:(3\.(9|\d\d)|3$|3-|latest|slim|alpine)"
 
+RECIPE_LABEL = "chaosctl.recipe"
+"""Has the digest of the settings, and the time at which the build began."""
+
+LOCK_POLL_S = 0.1
+
+START_TIME_FIELD = 19
+"""In /proc/PID/stat, counted from the field after the program's name."""
+
 
 async def image_for_anchors(engine: Engine, owner: Owner) -> str:
     """Return an image with Python 3.9 or newer, in which anchor.py can run."""
-    tags = [tag for image in engine.images("python") for tag in image["RepoTags"] or ()]
+    tags = [tag for image in engine.images("python") for tag in tags_of(image)]
     if usable_tags := [tag for tag in tags if re.match(RECENT_PYTHON, tag)]:
         return str(usable_tags[0])
     await _pull(owner, ANCHOR_IMAGE, needed_by="chaosctl itself", platform=None)
@@ -37,11 +56,13 @@ async def images_for_services(engine: Engine, owner: Owner, project: IsolatedPro
     services = {service.name: service for service in project.services.values()}  # Each once, even with replicas.
     for name, service in services.items():
         builder = _builder_of(service, project.original)
-        image = images[name] = _our_tag(builder, owner) if builder else service.settings["image"]
+        image = images[name] = f"{owner.name}:{_recipe_of(builder)}" if builder else service.settings["image"]
         if _exists(engine, image):
             continue
         if builder:
-            await _build(engine, owner, builder.name, _build_file(builder, project, image, owner))
+            async with _build_lock(builder):
+                if not _adopt_image(engine, owner, _recipe_of(builder)):
+                    await _build(engine, owner, builder.name, _build_file(builder, project, image, owner))
         else:
             await _pull(owner, image, needed_by=name, platform=service.settings.get("platform"))
     return images
@@ -59,9 +80,39 @@ def _builder_of(service: ComposeService, project: ComposeProject) -> ComposeServ
     return None
 
 
-def _our_tag(builder: ComposeService, owner: Owner) -> str:
-    recipe = json.dumps([builder.settings["build"], builder.settings.get("platform")], sort_keys=True)
-    return f"{owner.name}:{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
+def _recipe_of(builder: ComposeService) -> str:
+    settings = json.dumps([builder.settings["build"], builder.settings.get("platform")], sort_keys=True)
+    return hashlib.sha256(settings.encode()).hexdigest()[:12]
+
+
+@asynccontextmanager
+async def _build_lock(builder: ComposeService) -> AsyncIterator[None]:
+    """Only one process can bind a name. In Linux's abstract namespace, it ends with that process and leaves no file."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as lock:
+        with progress.step(f"Waiting for another run to build {builder.name}"):
+            while not lock.getsockname():
+                try:
+                    lock.bind(f"\0chaosctl-build-{_recipe_of(builder)}")
+                except OSError:
+                    await trio.sleep(LOCK_POLL_S)
+        yield
+
+
+def _adopt_image(engine: Engine, owner: Owner, recipe: str) -> bool:
+    """Give our tag to an image that another run has built since our command began. Return whether there was one."""
+    for image in engine.images(filters={"label": RECIPE_LABEL}):
+        its_recipe, _, began = image["Labels"][RECIPE_LABEL].partition(" ")
+        with suppress(OSError, ValueError):  # Its last owner may just have removed it.
+            if its_recipe == recipe and tags_of(image) and float(began) >= _command_start_time():
+                return bool(engine.tag(image["Id"], owner.name, recipe))
+    return False
+
+
+def _command_start_time() -> float:
+    """Return when the user's command began, on the clock of `time.time`. This process may be a worker of it."""
+    status = Path("/proc", os.environ.get(COMMAND_PID_VARIABLE, "self"), "stat").read_bytes()
+    since_boot_s = int(status.rpartition(b") ")[2].split()[START_TIME_FIELD]) / os.sysconf("SC_CLK_TCK")
+    return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + since_boot_s
 
 
 def _exists(engine: Engine, image: str) -> bool:
@@ -94,7 +145,8 @@ async def _build(engine: Engine, owner: Owner, name: str, compose_file: Settings
 def _build_file(builder: ComposeService, project: IsolatedProject, tag: str, owner: Owner) -> Settings:
     """Return a Compose file that only builds the image of a service, under our tag and none of the user's."""
     build = {key: value for key, value in builder.settings["build"].items() if key not in ("tags", "cache_to")}
-    service = {"image": tag, "build": build | {"labels": owner.labels}}
+    labels = owner.labels | {RECIPE_LABEL: f"{_recipe_of(builder)} {time.time()}"}
+    service = {"image": tag, "build": build | {"labels": labels}}
     if "platform" in builder.settings:
         service["platform"] = builder.settings["platform"]
     secrets = {

@@ -110,7 +110,7 @@ class Containers:
     def remove(self) -> None:
         """Remove the containers with their networks and volumes. The images stay until chaosctl exits."""
         with self._engine, suppress(OSError):  # If the engine has stopped, the next start removes them.
-            remove_labelled(self._engine, f"{PROJECT_LABEL}={self.project.name}")
+            remove_labelled(self._engine, PROJECT_LABEL, self.project.name)
         shutil.rmtree(self.project.socket_folder, ignore_errors=True)  # A later run may get the same random name.
 
     def _prepare_mounts(self, images: dict[str, str], anchor_image: str) -> Settings:

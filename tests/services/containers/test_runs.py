@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import select
 import shutil
 import signal
@@ -9,6 +10,8 @@ import socket
 import subprocess
 import sys
 import threading
+from collections import Counter
+from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
 
@@ -402,3 +405,46 @@ def test_the_next_start_removes_orphans_but_not_the_containers_of_a_living_run()
 
     chaosctl(*short_run)
     assert not things_of_chaosctl()
+
+
+OURS = "label=chaosctl.owner"
+
+
+@pytest.mark.conformance
+def test_runs_side_by_side_share_only_the_image_and_a_later_one_builds_anew():
+    """Each run lasts until it is interrupted. Its program logs which build it has."""
+    command = ["sh", "-c", f"cat /build; {HTTP_SERVER['command'][2]}"]
+    write_one_program(command=command, ports=["8080:80"], build={"context": ".", "no_cache": True})
+    Path("Dockerfile").write_text("FROM python:3.11\nRUN echo build $(cat /proc/sys/kernel/random/uuid) >/build\n")
+
+    def builds():
+        return Counter(re.findall(r"build (\S+)\n", text_of_logs()))
+
+    def programs():
+        return json.loads(docker("inspect", *docker("ps", "--quiet", "--filter", "name=-api$").split()))
+
+    with ExitStack() as stack:
+
+        def start():
+            run = stack.enter_context(subprocess.Popen([*CHAOSCTL, "run", "chaos.toml"], stdout=subprocess.DEVNULL))
+            stack.callback(run.terminate)
+            return run
+
+        runs = [start() for _ in range(3)]
+        wait_until(lambda: builds().total() == 3)
+        assert len(builds()) == 1
+        sources = [mount["Source"] for program in programs() for mount in program["Mounts"]]
+        assert len(set(sources)) == len(sources) == 6
+        networks = json.loads(docker("inspect", *docker("network", "ls", "--quiet", "--filter", OURS).split()))
+        assert [len(network["Containers"]) for network in networks] == [1, 1, 1]
+
+        later_run = start()
+        wait_until(lambda: len(builds()) == 2)
+        later_run.terminate()
+        later_run.wait()
+
+        for count, run in zip((2, 1), runs, strict=False):
+            run.terminate()
+            run.wait()
+            assert [bool(docker("images", "--quiet", each["Config"]["Image"])) for each in programs()] == [True] * count
+    wait_until(lambda: not things_of_chaosctl())
