@@ -43,7 +43,7 @@ def image_of(service: ComposeService) -> Image:
 @cache
 def default_programs(image: str) -> list[str]:
     """Return the first words of an image's ENTRYPOINT and CMD, or none if no engine has it."""
-    command = ["docker", "image", "inspect", "--format={{json .Config}}", "--", image]
+    command = ["docker", "image", "inspect", "--format", "{{json .Config}}", "--", image]
     with suppress(OSError, subprocess.SubprocessError, ValueError):
         settings = json.loads(subprocess.check_output(command, stderr=subprocess.DEVNULL, timeout=INSPECT_TIMEOUT_S))
         return [words[0] for key in ("Entrypoint", "Cmd") if (words := (settings or {}).get(key))]

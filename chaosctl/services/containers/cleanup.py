@@ -171,7 +171,7 @@ def _remove_orphans(engine: Engine) -> None:
 
 def _owners_of_images(engine: Engine) -> dict[str, str]:
     """Return the owner of each tag of our images. An interrupted build has no tag, and is listed by its ID."""
-    owners = {}
+    owners: dict[str, str] = {}
     for image in engine.images(filters={"label": OWNER_LABEL}):
         tags = tags_of(image)
         owners |= {tag: match[1] for tag in tags if (match := OUR_TAG.search(tag))}
