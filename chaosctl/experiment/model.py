@@ -186,6 +186,8 @@ class ContainerTable(Table):
     """The services that it may call. The default faults hit these links."""
     restarts: bool = False
     """Whether it has `restart`. It may then exit at its first start, until what it waits for is there."""
+    command: list[str] = []
+    """For the container that runs a `before_start`: that command."""
 
 
 class FileTable(Table):
@@ -233,6 +235,9 @@ class ServiceTable(Table):
     after: str | None = None
     """With `once`: run when this program is first ready, before its `setup`, and with its `{data}`, ports and `files`.
     For a command that needs the running application, such as one that registers a user."""
+    before_start: list[str] | None = Field(None, min_length=1)
+    """For a program of a Compose project: a command that runs once, as `docker compose run` would run it, before the
+    programs start. For example, `["python", "manage.py", "migrate"]`."""
     stub: bool = False
     """The program stands in for an outside API. chaosctl chooses faults for the calls to it, and none inside it."""
     leave_out: bool = False
@@ -334,6 +339,9 @@ class SystemTable(TableWithOptions):
     """With `compose`: services that are not started."""
     allow: list[str] = []
     """With `compose`: outside addresses that containers may call, such as `["pypi.org", "*.example.com:443"]`."""
+    scenario_network: Literal["own", "shared"] | None = None
+    """With `compose`: by default, a scenario has its `own` network, where the published ports lead to the run.
+    With `shared`, it has that of this machine, and does not start while one of those ports answers."""
     environment: dict[str, str] = {}
     """Environment variables of the programs of all services. Compose sees them too, such as `COMPOSE_PROFILES`."""
     nodes: int | list[str] = 3

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from chaosctl.experiment.compose.credentials import hide_project_secrets, store_secret
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Settings, read_project
-from chaosctl.experiment.compose.safety import unsafe_settings
+from chaosctl.experiment.compose.safety import why_unsafe
 from chaosctl.experiment.compose.servers import access_to, data_folders
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
@@ -72,10 +72,13 @@ class Containers:
             raise RunError(f"{file} no longer has the service {table.container.service}.")
         service = original.services[table.container.service]
         # A saved experiment loads without its Compose file, which may have changed since.
-        if unsafe := " and ".join(unsafe_settings(service, original)):
-            raise RunError(f"{file}: {service.name} now {unsafe}, so it could touch real data.")
+        if unsafe := why_unsafe(service, original):
+            raise RunError(f"{file}: {service.name} now {unsafe}.")
         added = masking.expand(({} if table.kind else self._system.environment) | table.environment)
-        return replace(service, settings=service.settings | {"environment": service.environment | added})
+        settings = service.settings | {"environment": service.environment | added}
+        if command := table.container.command:
+            settings |= {"command": masking.expand(command), "hostname": None}
+        return replace(service, settings=settings, is_one_off=bool(command))
 
     def container_of(self, node: str) -> Container:
         """Return what the adapter of a node must know. It has only a reference to the password of a server."""
@@ -107,7 +110,7 @@ class Containers:
     def remove(self) -> None:
         """Remove the containers with their networks and volumes. The images stay until chaosctl exits."""
         with self._engine, suppress(OSError):  # If the engine has stopped, the next start removes them.
-            remove_labelled(self._engine, f"{PROJECT_LABEL}={self.project.name}")
+            remove_labelled(self._engine, PROJECT_LABEL, self.project.name)
         shutil.rmtree(self.project.socket_folder, ignore_errors=True)  # A later run may get the same random name.
 
     def _prepare_mounts(self, images: dict[str, str], anchor_image: str) -> Settings:

@@ -2,11 +2,16 @@
 
 import json
 import os
+import re
+import select
 import shutil
 import signal
 import socket
 import subprocess
+import sys
 import threading
+from collections import Counter
+from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
 
@@ -144,6 +149,70 @@ def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accep
     assert chaosctl("explore", "compose.yaml", "--set", accept, *command).returncode == ExitCode.PASSED
 
 
+MIGRATE = '--set=system.services.api.before_start=["migrate"]'
+REDEEM = ["--", "curl", "--fail", "--silent", "--request", "POST", "{url}/redeem/{id}"]
+
+
+@pytest.mark.conformance
+def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_is_named():
+    copy_project("vouchers")
+
+    assert chaosctl("explore", "compose.yaml", MIGRATE, *REDEEM).returncode == ExitCode.REGRESSED
+
+    no_kind = '--set=system.services.store.kind=""'
+    unseen = chaosctl("explore", "compose.yaml", "--json", "--limit=1", MIGRATE, no_kind, *REDEEM)
+    assert 'Set system.services.store.kind = "postgresql"' in json.loads(unseen.stdout)["gaps"][0]
+
+
+@pytest.mark.conformance
+def test_a_request_that_fails_without_the_migration_shows_the_log_of_that_moment():
+    copy_project("vouchers")
+
+    process = chaosctl("explore", "compose.yaml", *REDEEM)
+
+    assert process.returncode == ExitCode.RUN_ERROR
+    assert 'api: psycopg.errors.UndefinedTable: relation "redeemed" does not exist' in process.stderr
+    assert "before_start" in process.stderr
+    assert "ready to accept connections" not in process.stderr
+
+
+@pytest.fixture
+def real_stack(monkeypatch):
+    """Listen at the ports that the vouchers publish, and return the two sockets."""
+    with socket.create_server(("", 0)) as http, socket.create_server(("127.0.0.1", 0)) as database:
+        monkeypatch.setenv("HTTP_PORT", str(http.getsockname()[1]))
+        monkeypatch.setenv("DATABASE_PORT", str(database.getsockname()[1]))
+        yield http, database
+
+
+@pytest.mark.conformance
+def test_a_scenario_with_fixed_ports_reaches_the_run_and_not_the_real_stack(real_stack):
+    copy_project("vouchers")
+
+    process = chaosctl("explore", "compose.yaml", MIGRATE, "--", sys.executable, "scenario.py")
+
+    assert process.returncode == ExitCode.REGRESSED, process.stdout + process.stderr
+    assert select.select(real_stack, [], [], 0)[0] == []
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_chosen", [True, False])
+def test_without_a_network_of_its_own_no_scenario_starts_beside_the_real_stack(real_stack, is_chosen):
+    copy_project("vouchers")
+    real_stack[0].close()
+    forbid_namespaces = 'echo 0 > /proc/sys/user/max_net_namespaces; exec "$@"'
+    prefix = [] if is_chosen else ["unshare", "--map-root-user", "sh", "-c", forbid_namespaces, "-"]
+    options = ["--set=system.scenario_network=shared"] * is_chosen
+
+    command = [*prefix, *CHAOSCTL, "explore", "compose.yaml", *options, "--", "touch", "started"]
+    process = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    assert process.returncode == ExitCode.RUN_ERROR
+    assert f"publishes port {os.environ['DATABASE_PORT']}, and something answers" in process.stderr
+    assert ("remove system.scenario_network" if is_chosen else "user.max_net_namespaces") in process.stderr
+    assert not Path("started").exists()
+
+
 @pytest.mark.conformance
 def test_mariadb_and_rabbitmq_are_read_with_the_projects_logins():
     copy_project("warehouse", "mariadb", "rabbitmq")
@@ -189,6 +258,70 @@ def test_a_call_to_the_outside_arrives_only_if_the_file_allows_it(is_allowed):
 
     assert greetings == [b"hello"] * is_allowed
     assert ("refused a call of api" in process.stdout) != is_allowed
+
+
+SEND_UDP = """
+import socket
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+udp.bind((socket.gethostbyname("api"), 8126))
+network = udp.getsockname()[0].rsplit(".", 2)[0]
+for host in (f"{network}.0.1", f"{network}.255.255", "255.255.255.255", "224.0.0.1", "statsd.example.com"):
+    udp.sendto(b"from a container", (host, 8125))
+socket.socket(type=socket.SOCK_DGRAM).sendto(b"inside", udp.getsockname())
+print(udp.recv(99), flush=True)
+"""
+
+RECEIVE_UDP = """
+import socket, sys
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.bind(("", 8125))
+print(flush=True)
+sys.stdin.read()
+udp.sendto(b"nothing", ("127.0.0.1", 8125))
+print(udp.recv(99).decode())
+"""
+
+
+@pytest.mark.conformance
+def test_udp_does_not_reach_the_engines_machine_and_is_named():
+    write_one_program(command=["sh", "-c", f"python3 /code/send.py; {HTTP_SERVER['command'][2]}"])
+    Path("send.py").write_text(SEND_UDP)
+    on_host = ["docker", "run", "--rm", "--interactive", "--network=host", "python:3.11", "python3", "-c", RECEIVE_UDP]
+    with subprocess.Popen(on_host, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as receiver:
+        receiver.stdout.readline()
+
+        process = chaosctl("run", "chaos.toml", "--all", "--set", "duration=1s")
+
+        assert receiver.communicate()[0] == "nothing\n"
+    assert "refused UDP from api to statsd.example.com:8125" in process.stdout
+    assert ".0.1:8125" in process.stdout
+    assert "b'inside'" in text_of_results()
+
+
+@pytest.mark.conformance
+def test_a_volume_that_is_bound_to_a_folder_is_copied_and_a_label_is_kept():
+    command = f"rm /data/litter; cat /data/greeting; {HTTP_SERVER['command'][2]}"
+    write_one_program(command=["sh", "-c", command], volumes=["data:/data", "./seed:/seed:ro,Z"])
+    options = {"type": "none", "o": "bind", "device": "./seed"}
+    Path("compose.override.yml").write_text(json.dumps({"volumes": {"data": {"driver_opts": options}}}))
+    Path("seed").mkdir()
+    Path("seed/greeting").write_text("hello from the folder\n")
+    Path("seed/litter").touch()
+
+    with subprocess.Popen([*CHAOSCTL, "run", "chaos.toml"], stdout=subprocess.DEVNULL) as process:
+        try:
+            wait_until(lambda: "hello from the folder" in text_of_logs())
+            (container,) = json.loads(docker("inspect", docker("ps", "--quiet", "--filter", "name=-api$").strip()))
+        finally:
+            process.terminate()
+
+    assert Path("seed/litter").exists()
+    assert [mount["Mode"] for mount in container["Mounts"] if mount["Destination"] == "/seed"] == ["ro,z"]
+
+
+def text_of_logs():
+    return "".join(log.read_text() for log in Path("results").rglob("stderr.log"))
 
 
 @pytest.mark.conformance
@@ -272,3 +405,46 @@ def test_the_next_start_removes_orphans_but_not_the_containers_of_a_living_run()
 
     chaosctl(*short_run)
     assert not things_of_chaosctl()
+
+
+OURS = "label=chaosctl.owner"
+
+
+@pytest.mark.conformance
+def test_runs_side_by_side_share_only_the_image_and_a_later_one_builds_anew():
+    """Each run lasts until it is interrupted. Its program logs which build it has."""
+    command = ["sh", "-c", f"cat /build; {HTTP_SERVER['command'][2]}"]
+    write_one_program(command=command, ports=["8080:80"], build={"context": ".", "no_cache": True})
+    Path("Dockerfile").write_text("FROM python:3.11\nRUN echo build $(cat /proc/sys/kernel/random/uuid) >/build\n")
+
+    def builds():
+        return Counter(re.findall(r"build (\S+)\n", text_of_logs()))
+
+    def programs():
+        return json.loads(docker("inspect", *docker("ps", "--quiet", "--filter", "name=-api$").split()))
+
+    with ExitStack() as stack:
+
+        def start():
+            run = stack.enter_context(subprocess.Popen([*CHAOSCTL, "run", "chaos.toml"], stdout=subprocess.DEVNULL))
+            stack.callback(run.terminate)
+            return run
+
+        runs = [start() for _ in range(3)]
+        wait_until(lambda: builds().total() == 3)
+        assert len(builds()) == 1
+        sources = [mount["Source"] for program in programs() for mount in program["Mounts"]]
+        assert len(set(sources)) == len(sources) == 6
+        networks = json.loads(docker("inspect", *docker("network", "ls", "--quiet", "--filter", OURS).split()))
+        assert [len(network["Containers"]) for network in networks] == [1, 1, 1]
+
+        later_run = start()
+        wait_until(lambda: len(builds()) == 2)
+        later_run.terminate()
+        later_run.wait()
+
+        for count, run in zip((2, 1), runs, strict=False):
+            run.terminate()
+            run.wait()
+            assert [bool(docker("images", "--quiet", each["Config"]["Image"])) for each in programs()] == [True] * count
+    wait_until(lambda: not things_of_chaosctl())
