@@ -11,7 +11,7 @@ from importlib import import_module
 __version__ = "0.1.0"
 
 _NAMES_BY_MODULE = {
-    "api": ["ExperimentResult", "HistoryResult", "check", "run"],
+    "api": ["ExperimentResult", "HistoryResult", "check", "explore", "run"],
     "support.errors": ["BadInput", "ChaosctlError"],
     "node.event": ["Event"],
     "node.messages": ["ErrorCode", "Message", "RpcError"],

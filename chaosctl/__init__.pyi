@@ -17,6 +17,7 @@ from chaosctl.analysis.verdict.result import violated as violated
 from chaosctl.api import ExperimentResult as ExperimentResult
 from chaosctl.api import HistoryResult as HistoryResult
 from chaosctl.api import check as check
+from chaosctl.api import explore as explore
 from chaosctl.api import run as run
 from chaosctl.faults.link_faults import LinkFault as LinkFault
 from chaosctl.faults.network.effect import Effect as Effect

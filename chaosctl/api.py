@@ -1,4 +1,4 @@
-"""`run` and `check`: the commands of the same names as Python functions. Import them from `chaosctl`.
+"""`run`, `explore` and `check`: the commands of the same names as Python functions. Import them from `chaosctl`.
 
     result = chaosctl.run("raft-election/leader-crash", simulate=True, seed=7)
     assert result, result.why
@@ -23,19 +23,25 @@ from threading import Lock
 import msgspec
 import trio
 
+from chaosctl.analysis.history.files.exploration import ApplicationExploration
 from chaosctl.analysis.history.files.findings import CheckResult, Verdict
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.checking import check_history
 from chaosctl.analysis.importing.inference import HistoryOptions
 from chaosctl.experiment.library import find_experiment
+from chaosctl.experiment.load import load_file
 from chaosctl.experiment.values import toml_text
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.search.application import explore_application
+from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import UserCode
 
 _RUN_LOCK = Lock()
@@ -113,6 +119,42 @@ def run(
         metrics=result.metrics,
         history=result.recording.operations,
     )
+
+
+def explore(
+    application: str | PathLike[str],
+    *,
+    only: Sequence[str] = (),
+    seconds: float | None = None,
+    workers: int | None = None,
+    overrides: Mapping[str, object] | None = None,
+    results: str | PathLike[str] = "results",
+) -> ApplicationExploration:
+    """Explore the application in an experiment file or a Compose file, and block until that ends.
+
+    The arguments are the options of `chaosctl explore`; `seconds` is `--time`. The result has the fields of its JSON,
+    such as `verdict`, `why` and `findings`. It is true if it is as expected.
+
+    Raises BadInput if the file is invalid, and another ChaosctlError if the application fails without faults.
+    """
+    set_arguments = [f"{key}={toml_text(value)}" for key, value in (overrides or {}).items()]
+    options = ExploreOptions(seconds=seconds, only=tuple(only), workers=workers)
+    with _RUN_LOCK, _restoring_interpreter(), converting_errors():
+        file = find_experiment(str(Path(application)))
+        experiment = load_file(file, catalogue(), set_arguments)
+        if not experiment.is_application:
+            raise BadInput(f"{file}: has no application. For a pattern, use the command `chaosctl explore`.")
+        exploration = explore_application(file, set_arguments, experiment, options, Path(results), _Silence())
+    if exploration.is_interrupted:
+        raise KeyboardInterrupt
+    return exploration
+
+
+class _Silence:
+    def show(self, text: str) -> None:
+        pass
+
+    say = show
 
 
 def check(

@@ -12,7 +12,7 @@ import msgspec
 import typer
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.exploration import read_exploration
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, Search, read_search
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.folder import METRICS_FILE, VERDICT_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import find_runs
@@ -21,9 +21,10 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.importing.checking import CheckedHistory, check_history
 from chaosctl.analysis.importing.inference import HistoryOptions
 from chaosctl.analysis.verdict.decide import judge
-from chaosctl.cli.options import RecordedResults
+from chaosctl.cli.options import Overrides, RecordedResults
 from chaosctl.cli.output import print_json
 from chaosctl.cli.progress import showing_progress
+from chaosctl.cli.report import print_exploration
 from chaosctl.reports.history_text import text_of
 from chaosctl.reports.html.page import drawing_of
 from chaosctl.support.error_messages import cannot_write
@@ -59,12 +60,17 @@ def check(
     ] = False,
     svg: Annotated[Path | None, typer.Option(metavar="FILE", help="Draw the first contradiction to this file.")] = None,
     write: Annotated[bool, typer.Option("--write", help="Save the new verdict and metrics in the run folder.")] = False,
+    overrides: Overrides = None,
+    show_all: Annotated[
+        bool, typer.Option("--all", help="For an exploration: list all that was not compared.")
+    ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run or history.")] = False,
     results: RecordedResults = Path("results"),
 ) -> None:
     """Check a recorded run or history again. The exit code reports the verdict.
 
     RUNS are run folders, experiment names for their newest run, or files with a history. Default: the newest run.
+    The exploration of an application is judged with the `ignore` and `accept` that its file has now.
 
     A history is an EDN file or log of Jepsen, or JSON lines with the same names. It may be compressed with gzip. Values
     of different types are different: 1, 1.0, "1" and true.
@@ -94,8 +100,14 @@ def check(
         try:
             if name in history_files:
                 output.add_history(check_history(Path(name), options))
+                continue
+            folder = find_runs([] if name == NEWEST_RUN else [name], results)[0]
+            if search := read_search(folder):
+                exploration = _check_exploration(folder, search, overrides or [], write=write)
+                print_exploration(exploration, folder, as_json=as_json, show_all=show_all)
+                output.add_exit_code(ExitCode(exploration.exit_code))
             else:
-                output.add_run(_check_run(name, results, write=write))
+                output.add_run(_check_run(folder, overrides or [], write=write))
         except BadInput as error:
             output.add_error(name or str(results), error)
     raise typer.Exit(output.finish())
@@ -121,6 +133,9 @@ class _CheckOutput:
         _print_run(run, as_json=self._as_json)
         self._exit_codes.append(ExitCode(run.verdict.exit_code))
         self._draw_first_counterexample(run.recording, run.verdict.checks)
+
+    def add_exit_code(self, code: ExitCode) -> None:
+        self._exit_codes.append(code)
 
     def add_error(self, name: str, error: BadInput) -> None:
         """Put off the error of an unreadable input, so that it does not hide the verdicts on the others."""
@@ -151,17 +166,15 @@ def _is_history(path: Path) -> bool:
 
 
 @showing_progress()
-def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
+def _check_run(folder: Path, overrides: list[str], *, write: bool) -> StoredRun:
     """Recompute the metrics and verdict of a run, and with `write` save them. Raises BadInput if it cannot be read."""
     from chaosctl.analysis.metrics import measure_all  # noqa: PLC0415 - slow to import.
     from chaosctl.runner.subjects import subject_of  # noqa: PLC0415 - slow to import.
     from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415 - slow to import.
 
-    folder = find_runs([] if name == NEWEST_RUN else [name], results)[0]
-    if read_exploration(folder):  # Its verdict also rests on the trials that were planned, and on their repetitions.
-        raise BadInput(f"{folder}: an exploration cannot be checked again. Use `chaosctl report`, or explore again.")
     run = read_run(folder)
-    experiment = recorded_experiment(run)
+    experiment = recorded_experiment(run, overrides)
+    run.recording.info = replace(run.recording.info, ignored_changes=tuple(experiment.expect.ignore))
     subject = subject_of(experiment)
     metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)
@@ -169,6 +182,17 @@ def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
         write_json(folder / METRICS_FILE, metrics.as_json())
         write_json(folder / VERDICT_FILE, verdict)
     return replace(run, verdict=verdict, metrics=metrics)
+
+
+def _check_exploration(folder: Path, search: Search, overrides: list[str], *, write: bool) -> ApplicationExploration:
+    """Judge the trials of an exploration again, and with `write` save the result."""
+    from chaosctl.search.application import check_exploration, save_exploration  # noqa: PLC0415 - slow to import.
+    from chaosctl.search.recorded import current_expectations  # noqa: PLC0415 - slow to import.
+
+    exploration = check_exploration(folder, search, current_expectations(folder, search, overrides))
+    if write:
+        save_exploration(exploration)
+    return exploration
 
 
 def _print_run(run: StoredRun, *, as_json: bool) -> None:

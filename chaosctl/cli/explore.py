@@ -1,23 +1,24 @@
 """`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment.
 
 There are two searches. A pattern is simulated once per schedule, on all cores. An application cannot be simulated. It
-runs on real processes, and gets one fault at a time.
+runs on real processes, in several instances, each with one fault at a time.
 """
 
 import os
-from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from chaosctl.analysis.history.files.exploration import ApplicationExploration
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
-from chaosctl.cli.output import print_document, save_search, write_page
+from chaosctl.cli.output import file_for_github, in_github, print_document, report_to_github, save_search, write_page
 from chaosctl.cli.progress import searching
-from chaosctl.cli.report import print_run
+from chaosctl.cli.report import print_exploration
+from chaosctl.cli.run import recorded_command
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.values import toml_text
@@ -25,7 +26,6 @@ from chaosctl.reports.searches import explore_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import plan_of
 from chaosctl.search.application import explore_application
-from chaosctl.search.application.confirmation import ApplicationFile
 from chaosctl.search.explore import ExploreOptions, as_document, write_files
 from chaosctl.search.explore import explore as explore_schedules
 from chaosctl.search.explore.schedule_job import try_schedule
@@ -61,6 +61,9 @@ def explore(
     dask: Dask = None,
     overrides: Overrides = None,
     results: Results = Path("results"),
+    show_all: Annotated[
+        bool, typer.Option("--all", help="For an application: list all that was not compared.")
+    ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
     as_html: Annotated[bool, typer.Option("--html", help="Also write an HTML page.")] = False,
 ) -> None:
@@ -76,19 +79,18 @@ def explore(
     Example: chaosctl explore two-phase-commit/explore --pairs --time 60s
     """
     limit_s = parse_seconds("--time", seconds) if seconds else None
-    options = ExploreOptions(pairs, limit, limit_s, occurrences, thorough, tuple(only or ()))
+    options = ExploreOptions(pairs, limit, limit_s, occurrences, thorough, tuple(only or ()), workers, dask)
     file = find_experiment(experiment)
     overrides = [*(overrides or []), *_scenario_overrides(scenario, file)]
     loaded_experiment = load_file(file, catalogue(), overrides)
 
     if loaded_experiment.is_application:
-        if pairs or workers or dask:
-            raise BadInput("--pairs, --workers and --dask need a simulation. An application gets one fault at a time.")
-        plan_on_processes = partial(plan_of, seed=None, simulate=False)
-        application = ApplicationFile(file, overrides, loaded_experiment, plan_on_processes)
-        with searching() as line:
-            exploration = explore_application(application, options, results, line)
-        _show_findings(Path(exploration.folder), as_json=as_json, as_html=as_html)
+        if pairs:
+            raise BadInput("--pairs needs a simulation. An application gets one fault at a time.")
+        with recorded_command(results, experiment) as command, searching() as line:
+            exploration = explore_application(file, overrides, loaded_experiment, options, results, line)
+            command.add(Path(exploration.folder))
+        _show_findings(exploration, file, as_json=as_json, as_html=as_html, show_all=show_all)
         raise typer.Exit(exploration.exit_code)
 
     if thorough or only:
@@ -109,9 +111,18 @@ def _scenario_overrides(command: list[str] | None, file: Path) -> list[str]:
     return [f"workload.scenario={toml_text(command)}", f"workload.folder={toml_text(folder)}"]
 
 
-def _show_findings(folder: Path, *, as_json: bool, as_html: bool) -> None:
-    """Show the exploration of an application, which is recorded in `folder`."""
-    print_run(folder, as_json=as_json)
+def _show_findings(
+    exploration: ApplicationExploration, file: Path, *, as_json: bool, as_html: bool, show_all: bool
+) -> None:
+    """Show the exploration of the application in `file`."""
+    folder = Path(exploration.folder)
+    print_exploration(exploration, folder, as_json=as_json, show_all=show_all)
+    if in_github():
+        from chaosctl.reports.ci import findings  # noqa: PLC0415 - slow to import.
+
+        report_to_github(
+            findings.annotations(exploration, file_for_github(file)), findings.markdown(exploration, folder)
+        )
     if as_html:
         from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
 

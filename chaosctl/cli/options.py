@@ -45,5 +45,8 @@ WithBaseline = Annotated[
 Dask = Annotated[str | None, typer.Option(metavar="ADDRESS", help="Run on the Dask cluster with this scheduler.")]
 
 Workers = Annotated[
-    int | None, typer.Option(min=1, metavar="NUMBER", help="Number of processes. Default: one per core.")
+    int | None,
+    typer.Option(
+        min=1, metavar="NUMBER", help="Number of processes, or of instances of an application. Default: by the cores."
+    ),
 ]

@@ -12,7 +12,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from chaosctl.analysis.history.files.exploration import read_exploration
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.folder import (
     HTML_INDEX_FILE,
     HTML_REPORT_FILE,
@@ -102,15 +102,9 @@ def print_run(
 ) -> None:
     """Print one run, or with `quiet` only its verdict. Raises BadInput if the folder contains no run."""
     run = read_run(folder)
-    # `chaosctl explore` leaves its findings in the folder of an application's run. They replace the usual report,
-    # except with --markdown or --all.
-    exploration = None if as_markdown or show_all else read_exploration(folder)
-    if exploration and as_json:
-        print_json(msgspec.to_builtins(exploration))
-    elif exploration:
-        from chaosctl.reports.searches import findings_text  # noqa: PLC0415 - slow to import.
-
-        typer.echo(findings_text.render(exploration, folder, stdout_symbols(), terminal_width()))
+    # `chaosctl explore` leaves its findings in the folder of an application's run. They replace the usual report.
+    if (exploration := read_exploration(folder)) is not None:
+        print_exploration(exploration, folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
     elif as_json:
         from chaosctl.reports.ci import document  # noqa: PLC0415 - slow to import.
 
@@ -121,6 +115,26 @@ def print_run(
         typer.echo(markdown.render(run), nl=False)
     else:
         _print_text(run, quiet=quiet, show_all=show_all)
+
+
+def print_exploration(
+    exploration: ApplicationExploration,
+    folder: Path,
+    *,
+    as_json: bool = False,
+    as_markdown: bool = False,
+    show_all: bool = False,
+) -> None:
+    """Print what `explore` has found in an application, whose first run is in `folder`."""
+    from chaosctl.reports.ci import findings  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.searches import findings_text  # noqa: PLC0415 - slow to import.
+
+    if as_json:
+        print_json(msgspec.to_builtins(exploration))
+    elif as_markdown:
+        typer.echo(findings.markdown(exploration, folder))
+    else:
+        typer.echo(findings_text.render(exploration, folder, stdout_symbols(), terminal_width(), show_all=show_all))
 
 
 def print_comparison(comparison: BaselineComparison, *, as_json: bool = False, quiet: bool = False) -> None:

@@ -5,8 +5,9 @@ but Ctrl-C does. With --baseline, each experiment is also compared with its save
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -16,11 +17,11 @@ from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
+from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import file_for_github, in_github, report_to_github, stdout_symbols
 from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import print_comparison, print_run
-from chaosctl.cli.running import run_one
+from chaosctl.cli.running import run_one, runs_on_cluster
 from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.plan import Plan
@@ -48,6 +49,7 @@ def run(
     slowdown: Slowdown = None,
     overrides: Overrides = None,
     baseline: WithBaseline = False,
+    dask: Dask = None,
     results: Results = Path("results"),
     show_all: Annotated[bool, typer.Option("--all", help="Show the whole report, with all metrics.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run.")] = False,
@@ -62,17 +64,23 @@ def run(
     """
     has_summary = len(experiments) > 1 and not (as_json or quiet)
     printer = _RunPrinter(as_json=as_json, quiet=quiet, has_summary=has_summary, show_all=show_all)
-    with recorded_command(results, " ".join(experiments)) as command:
-        plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
-        if slowdown is not None:
-            _require_slowdown_possible(plans, simulate=simulate)
+    with recorded_command(results, " ".join(experiments)) as command, ExitStack() as stack:
+        if dask:
+            if simulate or slowdown or verbose:
+                raise BadInput("--dask: runs real processes, without --simulate, --slowdown and --verbose.")
+            runs = stack.enter_context(runs_on_cluster(dask, experiments, seed, overrides or [], results))
+        else:
+            plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
+            _require_slowdown_possible(plans, slowdown, simulate=simulate)
+            run_here = partial(run_one, results=results, simulate=simulate, verbose=verbose, slowdown=slowdown)
+            runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
         # Read the baselines now, so that a missing one is reported before anything runs.
         baselines = _read_baselines(experiments, overrides or []) if baseline else {}
 
         codes: list[ExitCode] = []
-        for name, plan in zip(experiments, plans, strict=True):
+        for name, finish_run in zip(experiments, runs, strict=True):
             try:
-                result = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown).without_rows()
+                result = finish_run()
             except ChaosctlError as error:
                 # The other experiments still run, so that one CI job reports on all of them.
                 typer.echo(str(error), err=True)
@@ -151,8 +159,10 @@ def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str,
     return {saved.name: saved for saved in read_baselines(names, overrides)}
 
 
-def _require_slowdown_possible(plans: list[Plan], *, simulate: bool) -> None:
+def _require_slowdown_possible(plans: list[Plan], slowdown: float | None, *, simulate: bool) -> None:
     """Raise BadInput if --slowdown cannot be applied to all plans."""
+    if slowdown is None:
+        return
     if simulate:
         raise BadInput("--slowdown: has no effect with --simulate. Remove one of the two options.")
     real_time_experiments = [plan.experiment.name for plan in plans if not plan.subject.can_run_slower]

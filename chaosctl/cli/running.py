@@ -1,18 +1,25 @@
 """Runs one plan for `chaosctl run` and `chaosctl test`, while stderr shows its progress or the logs of its nodes."""
 
 import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 
 import trio
 import typer
 
+from chaosctl.analysis.history.files.stored_run import read_results
 from chaosctl.cli.progress import showing_progress
+from chaosctl.experiment.library import find_experiment
+from chaosctl.experiment.load import load_file
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.result import RunResult
+from chaosctl.runner.result import RunResult, SavedRun
 from chaosctl.runner.run import Watcher, run_in_simulation, run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import escape_controls
 
 POLL_INTERVAL_S = 0.1
@@ -37,6 +44,29 @@ def run_one(
     if slowdown is not None:
         return run_on_processes(plan, results, watcher, slowdown)
     return run_slow_enough(plan, results, watcher, notify=partial(typer.echo, err=True))
+
+
+@contextmanager
+def runs_on_cluster(
+    address: str, names: Sequence[str], seed: int | None, overrides: list[str], results: Path
+) -> Iterator[list[Callable[[], SavedRun]]]:
+    """Start experiments on a Dask cluster, and yield for each a function that waits for it. Raises BadInput."""
+    from chaosctl.search.application.instances import Cluster, job_for  # noqa: PLC0415 - slow to import.
+
+    def wait(wait_for_folder: Callable[[], Path]) -> SavedRun:
+        folder = wait_for_folder()
+        verdict, _metrics = read_results(folder)
+        return SavedRun(folder, ExitCode(verdict.exit_code) if verdict else ExitCode.RUN_ERROR, interrupted=False)
+
+    files = [find_experiment(name) for name in names]
+    experiments = [load_file(file, catalogue(), overrides) for file in files]
+    jobs = [job_for(file, overrides, task="run", seed=seed) for file in files]
+    for job, name in zip(jobs, names, strict=True):
+        job.files.append(name)  # A built-in experiment is found by its name.
+    with closing(Cluster(address)) as cluster:
+        for job in jobs:
+            cluster.require_files(job)
+        yield [partial(wait, cluster.run(job, results, each.name)) for job, each in zip(jobs, experiments, strict=True)]
 
 
 def _watcher() -> Watcher:

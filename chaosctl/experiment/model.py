@@ -897,6 +897,8 @@ class Experiment(Table):
     application: str | None = None
     """Takes the services and effects from this file, and sends only the `request` of each fault. A file of that name
     in the same folder comes first."""
+    trials: bool = False
+    """Each fault is a trial: one `request` to an idle application, and no load. `application` sets this."""
     overrides: list[str] = Field([], alias="set")
     """Changes to the file in `application`, as for `--set`."""
     code_folder: str | None = None
@@ -943,11 +945,3 @@ class Experiment(Table):
     def has_own_requests(self) -> bool:
         """Whether clients send requests whose meaning chaosctl does not know. It then looks at what they cause."""
         return self.workload.kind == APPLICATION_WORKLOAD
-
-    @property
-    def has_trials(self) -> bool:
-        """Whether each fault is a trial.
-
-        No key says so directly. A file with `application` gets these three settings (trial_file.py).
-        """
-        return self.has_own_requests and self.stepwise and self.workload.rate == 0

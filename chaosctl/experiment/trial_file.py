@@ -97,7 +97,7 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
     inherited["workload"] = {"rate": 0, "timeout": CLIENT_TIMEOUT} | workload  # Clients send only what trials need.
     # Trials run one at a time, and each waits for the recovery. So the run needs no grace period after the last one.
     # The empty list keeps a file without a trial from getting the default faults.
-    inherited |= {"stepwise": True, "grace": "0s", "faults": []}
+    inherited |= {"trials": True, "stepwise": True, "grace": "0s", "faults": []}
 
     own = {key: value for key, value in data.items() if key not in ("application", "set")}
     return _merge(inherited, own)

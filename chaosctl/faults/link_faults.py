@@ -206,14 +206,19 @@ class Delay(LinkFault):
     """Distribution of the delay, in place of `amount`."""
     race: Race | None = None
     """In a trial: holds the message until a second request has ended, or waits for a lock. That is the same request
-    (`twice`), the same one of another copy of the scenario (`two-users`), or one that the scenario sends `together`
-    with it."""
+    (`twice`), the same one of another copy of the scenario (`two-users`), or another one (`together`)."""
+    other_request: str | None = Field(None, alias="with")
+    """For `race = "together"`: a request up to two before or after it. Default: one sent at the same time."""
+    hang: bool = False
+    """In a trial: holds an answer until its caller gives up. If that takes longer than `recovery_timeout`, it fails."""
 
     @model_validator(mode="after")
     def _check_amount(self) -> Self:
         if self.amount is not None and self.latency is not None:
             raise ValueError("a delay has an `amount` or a `latency`, not both.")
-        if self.amount is None and self.latency is None and self.until is None and self.race is None:
+        if self.other_request is not None and self.race != "together":
+            raise ValueError('`with` needs race = "together".')
+        if self.amount is None and self.latency is None and self.until is None and not (self.race or self.hang):
             raise ValueError('needs `amount`, such as "100ms". Or use `latency` or `until`.')
         return self
 
@@ -222,7 +227,7 @@ class Delay(LinkFault):
             effect.delay = self.amount.draw
         elif self.latency is not None:
             effect.delay = sampler(self.latency)
-        elif self.race is not None:
+        elif self.race or self.hang:
             effect.delay = ConstantSampler(RACE_DELAY_S)
         else:
             effect.held = True

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocumen
 from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.trials import trials_of
+from chaosctl.analysis.history.trials import TrialEnded
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.experiment.model import POWER_CUT
 from chaosctl.experiment.services.workloads import PROMISES, promises_for, why_it_forgets
@@ -176,5 +176,9 @@ def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
     for name, service in run.experiment.system.services.items():
         if name in crashed and (why := why_it_forgets(name, service.kind, service.options)):
             # A promise removes the default crashes, but not the one that a regression test aims.
-            advice = "" if trials_of(run.recording) else ' To accept that, write promise = "no-durability" in [expect].'
+            advice = (
+                ""
+                if events_of(run.recording, TrialEnded)
+                else ' To accept that, write promise = "no-durability" in [expect].'
+            )
             yield why + advice

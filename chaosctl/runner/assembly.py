@@ -32,7 +32,7 @@ from chaosctl.runner.workloads.script import Script
 from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
-    from chaosctl.runner.trials.driver import Search
+    from chaosctl.runner.trials.driver import TrialQueue
 
 
 class Site(NamedTuple):
@@ -46,7 +46,7 @@ class Site(NamedTuple):
 
 
 def assemble(
-    plan: Plan, runtime: Runtime, recorder: Recorder, site: Site | None = None, search: "Search | None" = None
+    plan: Plan, runtime: Runtime, recorder: Recorder, site: Site | None = None, queue: "TrialQueue | None" = None
 ) -> Conductor:
     """Return a conductor that is ready to start. A simulation has no `site`."""
     experiment = plan.experiment
@@ -75,7 +75,7 @@ def assemble(
         listener=NodeListener(journal, parts.members, schedule, script, lateness),
         clients=parts.clients,
         script=script,
-        driver=deployment.make_driver(schedule, search),
+        driver=deployment.make_driver(schedule, queue),
         schedule=schedule,
         commands=control.commands,
     )

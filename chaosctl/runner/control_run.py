@@ -35,7 +35,7 @@ def run_with_control(
     run = run_on_processes(plan, results_folder, watch)
     last_success_ns = refused_for_good(run.recording)
     has_other_failure = any(name != "progress" and check.result == "fail" for name, check in run.verdict.checks.items())
-    if not last_success_ns or has_other_failure or run.interrupted or plan.experiment.has_trials:
+    if not last_success_ns or has_other_failure or run.interrupted or plan.experiment.trials:
         return run
 
     refused = frozenset(operation for _node, operation in last_success_ns)

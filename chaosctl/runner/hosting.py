@@ -28,7 +28,7 @@ from chaosctl.support import garbage_collector, progress
 from chaosctl.support.units import NS_PER_S
 
 if TYPE_CHECKING:
-    from chaosctl.runner.trials.driver import Search
+    from chaosctl.runner.trials.driver import TrialQueue
 
 
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.
@@ -53,7 +53,7 @@ MAX_EVENTS_PER_S = NS_PER_S
 
 
 def host_on_processes(
-    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, search: Search | None
+    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, queue: TrialQueue | None
 ) -> None:
     """Run `main` on real processes and update `status`. No process outlives the call."""
     from chaosctl.runner.application.logs import quoting_logs
@@ -68,7 +68,7 @@ def host_on_processes(
     async def root_task() -> None:
         with interrupts.cancellable():
             async with Processes(supervisor, slowdown=folder.slowdown) as runtime, trio.open_nursery() as nursery:
-                conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), search)
+                conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), queue)
                 nursery.start_soon(conductor.deployment.carry_traffic, runtime)
                 async with quoting_logs():
                     await _run_and_update_status(main, conductor, status)

@@ -109,6 +109,7 @@ class Plan:
             tolerates_exits=experiment.system.on_exit == "restart",
             is_lossy=bool(experiment.network.loss) or any(link.loss for link in experiment.network.links),
             is_stepwise=experiment.stepwise,
+            ignored_changes=tuple(experiment.expect.ignore),
             promises=experiment.expect.promises,
             is_closed_loop=workload.rate is None and not workload.script and not experiment.has_own_requests,
             is_scripted=bool(workload.script),

@@ -27,7 +27,7 @@ from chaosctl.runner.result import RunResult, RunStatus, make_recording
 from chaosctl.support.errors import require_linux
 
 if TYPE_CHECKING:
-    from chaosctl.runner.trials.driver import Search
+    from chaosctl.runner.trials.driver import TrialQueue
 
 Watcher = Callable[[Conductor], Awaitable[None]]
 """Displays a run while it is in progress, and is cancelled at its end."""
@@ -38,11 +38,11 @@ def run_on_processes(
     results_folder: Path,
     watch: Watcher | None = None,
     slowdown: float = 1.0,
-    search: "Search | None" = None,
+    queue: "TrialQueue | None" = None,
 ) -> RunResult:
     """Run a plan on real processes, and write it to a new folder below `results_folder`.
 
-    One second of run time takes `slowdown` real seconds. If the plan has trials, `search` may choose them in place of
+    One second of run time takes `slowdown` real seconds. If the plan has trials, `queue` may choose them in place of
     the file. Raises MissingRequirement if this machine lacks a program or a permission, and RunError if the run
     cannot finish.
     """
@@ -53,7 +53,7 @@ def run_on_processes(
     recorder = Recorder.to_folder(folder.path)
     status = RunStatus()
     with folder.saving_on_error(recorder, status):
-        host_on_processes(partial(conduct, watch=watch), plan, folder, recorder, status, search)
+        host_on_processes(partial(conduct, watch=watch), plan, folder, recorder, status, queue)
         return _conclude(plan, folder, recorder, status)
 
 

@@ -8,17 +8,24 @@ someone else. There are two kinds of such files:
   start the system, so we never load this file. A placeholder takes its place.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import ClassVar
 
+from chaosctl.analysis.history.files.exploration import Search
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
-from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
+from chaosctl.experiment.compose.starter import read_experiment_file
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.model import ExpectTable, Experiment
 from chaosctl.experiment.services.short_form import written_path
 from chaosctl.experiment.services.workloads import INTERFACES
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.parsing import decode, parse
 from chaosctl.experiment.toml.positions import path_text
+from chaosctl.experiment.values import toml_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.recording.trust import untrusted_files
 from chaosctl.services.servers.system import System
@@ -29,13 +36,13 @@ PLACEHOLDER_KIND = "recorded"
 """Takes the place of the user's file in `system.service.kind`."""
 
 
-def recorded_experiment(run: StoredRun) -> Experiment:
-    """Return the experiment of a run, or raise BadInput.
+def recorded_experiment(run: StoredRun, changes: Sequence[str] = ()) -> Experiment:
+    """Return the experiment of a run, with `changes` as for `--set`, or raise BadInput.
 
     A user's system description is replaced by a placeholder. Such an experiment can be checked, but not run.
     """
     services = run.experiment.system.services
-    overrides = []
+    overrides = list(changes)
     for name, service in services.items():
         if is_user_file(service.kind):
             key = path_text(written_path(services, name))
@@ -50,6 +57,18 @@ def recorded_experiment(run: StoredRun) -> Experiment:
         load_system=lambda kind: built_in.load_system(kind) if kind in built_in.systems else _PlaceholderSystem,
     )
     return load_file(run.folder / EXPERIMENT_FILE, restricted_catalogue, overrides)
+
+
+def current_expectations(folder: Path, search: Search, changes: Sequence[str]) -> ExpectTable:
+    """Return `[expect]` for an exploration, with the `ignore` and `accept` of its file if that is still there."""
+    file = folder / search.file
+    current = []
+    if file.suffix == ".toml" and file.is_file():  # It is only parsed, so it runs no code.
+        text = decode(read_experiment_file(file), str(file))
+        expect = parse(text, Diagnostics(str(file), text)).get("expect", {})
+        defaults: dict[str, object] = {"ignore": [], "accept": {}} if isinstance(expect, dict) else {}
+        current = [f"expect.{key}={toml_text(expect.get(key, default))}" for key, default in defaults.items()]
+    return recorded_experiment(read_run(folder), [*current, *search.expect_overrides, *changes]).expect
 
 
 def _activate_if_trusted(run: StoredRun, code: UserCode) -> None:

@@ -135,5 +135,8 @@ NODE_EXIT_PREFIX = "chaosctl node: "
 ADAPTER_EXIT_PREFIX = "chaosctl: "
 """An adapter gives up, for example because its service never became ready."""
 
+NOT_READY = "the service was not ready after"
+"""What an adapter says when it gives up at `start_timeout`."""
+
 SERVICE_EXIT_PREFIX = "chaosctl adapter: "
 """An adapter exits because its service did. The cause is in the service's own output."""

@@ -92,6 +92,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """The databases and brokers of an application. They are chaosctl's own, and not under test."""
     shares_database: bool = False
     """Whether the nodes that serve clients have a database among `server_nodes`."""
+    ignored_changes: tuple[str, ...] = ()
+    """The patterns of `expect.ignore`."""
 
     # The protocol.
     election_messages: tuple[str, ...] = ()

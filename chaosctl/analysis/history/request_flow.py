@@ -18,11 +18,14 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.analysis.history.effects import attempts_of
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow, MessageRow
-from chaosctl.analysis.history.trials import TrialRecord, trials_of
+from chaosctl.analysis.history.trials import Trial, TrialEnded
+from chaosctl.analysis.trials.excuses import bare_name
+from chaosctl.analysis.trials.judge import judge_trials
 
 CLIENT = "client"
 
@@ -46,7 +49,7 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
     is_routine: bool
     """Whether it tells a reader nothing: a BEGIN or a plain confirmation that arrived."""
     is_clue: bool
-    """Whether it names a table that a trial has left wrong, and is the first of its kind."""
+    """Whether it writes what a trial has left wrong, or is the first of its kind to read that."""
 
 
 Step = Hop | FaultPeriod
@@ -68,18 +71,18 @@ def request_flow(recording: Recording, request_id: str) -> RequestFlow:
     It has no steps if no message carried the ID. Raises BadInput if the message log is damaged.
     """
     messages = _messages_of_request(recording, _ids_of_request(recording, request_id))
-    return _flow(recording, request_id, messages, trial=None)
+    return _flow(recording, request_id, messages, None, set())
 
 
-def trial_flow(recording: Recording, position: int) -> RequestFlow:
-    """Return the flow of a trial, given its position in the run. Raises BadInput if the message log is damaged."""
-    trials = trials_of(recording)
+def trial_flow(recording: Recording, position: int, subjects: Sequence[str]) -> RequestFlow:
+    """Return the flow of a trial, given its position and its wrong tables. Raises BadInput for a damaged log."""
+    trials = [event.trial for event in events_of(recording, TrialEnded)]
     if not 0 <= position < len(trials):
         return RequestFlow("", steps=[], faults=[])
     trial = trials[position]
     wanted = set(trial.messages)
     messages = _join_rows(row for row in recording.messages() if row.id in wanted)
-    return _flow(recording, trial.key, messages, trial)
+    return _flow(recording, trial.key, messages, trial, set(map(bare_name, subjects)))
 
 
 def first_request(recording: Recording, failed: CheckResult | None) -> RequestFlow | None:
@@ -89,9 +92,10 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
     """
     if recording.info.workload != "application":
         return None
-    if trials := trials_of(recording):
-        first_wrong = next((position for position, trial in enumerate(trials) if trial.symptom), 0)
-        flow = trial_flow(recording, first_wrong)
+    if events_of(recording, TrialEnded):
+        symptoms = [each.symptom for each in judge_trials(recording, recording.info.ignored_changes)[1]]
+        wrong = [(position, symptom.subjects) for position, symptom in enumerate(symptoms) if symptom]
+        flow = trial_flow(recording, *next(iter(wrong), (0, [])))
     elif (request_id := _first_request_id(recording, failed)) is not None:
         flow = request_flow(recording, request_id)
     else:
@@ -201,24 +205,19 @@ def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Messag
 # From messages to steps.
 
 
-def _flow(recording: Recording, request_id: str, messages: list[_Message], trial: TrialRecord | None) -> RequestFlow:
+def _flow(
+    recording: Recording, request_id: str, messages: list[_Message], trial: Trial | None, wrong_tables: set[str]
+) -> RequestFlow:
     """Turn each message into a hop, and add the faults that no hop shows."""
     if not messages:
         return RequestFlow(request_id, steps=[], faults=[])
     faults = _faults_of_request(Phases.of(recording).faults, messages)
-    hops = list(_hops_of(messages, faults, _Names(recording, messages, trial), _wrong_tables(trial)))
+    hops = list(_hops_of(messages, faults, _Names(recording, messages, trial), wrong_tables))
 
     shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
     other_faults = [fault for fault in faults if fault.row.occurrence not in shown_on_hops]
     steps: list[Step] = [*hops, *other_faults]
     return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
-
-
-def _wrong_tables(trial: TrialRecord | None) -> set[str]:
-    """Return the tables that a trial has left wrong, as labels name them: without their server and schema."""
-    if trial is None or trial.symptom is None:
-        return set()
-    return {re.split(r"[./]", subject)[-1] for subject in trial.symptom.subjects}
 
 
 class _Names:
@@ -228,7 +227,7 @@ class _Names:
     that program is called "first" or "second", after the request that a message belongs to.
     """
 
-    def __init__(self, recording: Recording, messages: Sequence[_Message], trial: TrialRecord | None) -> None:
+    def __init__(self, recording: Recording, messages: Sequence[_Message], trial: Trial | None) -> None:
         self._services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
         self._second_messages = set(trial.second_messages if trial else ())
         held = next((message.sent for message in messages if message.fault_occurrences), None)
@@ -253,6 +252,8 @@ def _hops_of(
         is_first_of_kind = kind not in first_exchanges
         first_exchange = first_exchanges.setdefault(kind, _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
+        names_in_label = {bare_name(word) for word in (*sent.type.split(), receiver)}
+        is_wrong = not sent.is_answer and not wrong_tables.isdisjoint(names_in_label)
         yield Hop(
             start_ns=sent.time,
             sender=sender,
@@ -264,7 +265,7 @@ def _hops_of(
             fault=next((fault.row for fault in faults if fault.row.occurrence in message.fault_occurrences), None),
             is_repeated=first_exchange != _exchange_of(sent) and follows_fault,
             is_routine=_is_routine(message),
-            is_clue=is_first_of_kind and not wrong_tables.isdisjoint(sent.type.split()),
+            is_clue=is_wrong and (is_first_of_kind or not sent.type.startswith("SELECT")),
         )
 
 

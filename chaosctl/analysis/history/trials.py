@@ -1,133 +1,278 @@
-"""The record of a trial, and what went wrong in it: its *symptom*.
+"""What the runner records about trials. `analysis/trials/` judges from these records alone.
 
-The runner judges each trial when its work has ended, by its changes (`changes.py`) and its declared effects
-(`effects.py`), and records a `TrialRecord`. But an effect may still happen twice much later. So `trials_of` also looks
-at the run's last reading of the effects, in which the IDs of the requests show which trial is to blame.
-
-In a *race*, a second request disturbs the trial's request.
+A *trial* is one request to an idle application, with one fault. In a *race*, that fault holds a message of the request
+while a second request runs. A *sample* is the same without a fault, and one request after the other. Both have the
+answers of the requests, and their *changes*: the rows, Redis keys, calls to stubs and declared effects that differ
+afterwards.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Literal
+from typing import Any, Literal
 
 import msgspec
-from msgspec.structs import replace
 
-from chaosctl.analysis.history.effects import Contract, FinalReading, Trace, final_reading, final_traces
+from chaosctl.analysis.history.effects import Contract
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.experiment.model import Race
 
-SymptomKind = Literal["wiped", "stuck", "lost", "doubled", "race", "half done", "scenario fails"]
-"""What can go wrong, the worst first.
+CLIENTS = "clients"
+"""Takes the place of a service's name if a message comes from a client or goes to one."""
 
-    wiped             data from before the trial is gone
-    stuck             the application does not recover from the fault
-    lost              work is missing, although the client was told that all is well
-    doubled           work was done twice
-    race              two requests in a race left a wrong result
-    half done         the client got no success, but a part of the work was done
-    scenario fails    the user's own test failed
-"""
+Cell = float | str | None
+Store = Literal["effect", "call", "mail", "table", "redis"]
+"""Where a change is. Those that tell a reader most come first."""
 
 
-class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is wrong after a trial."""
-
-    kind: SymptomKind
-    title: str
-    details: list[str] = []
-    """More sentences on what was found."""
-    subjects: list[str] = []
-    """The tables, stubs and effects that are wrong."""
-    stopped_before: str = ""
-    """For lost work: the first of the request's usual writes that did not happen."""
-    is_traced: bool = False
-    """Whether the ID of a request shows it. Otherwise late work of an earlier trial could look the same."""
-    doubt: str = ""
-    """Why this may be no bug, and what to change. Empty if it is proven."""
+class Record(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """Leaves its defaults out of the recording."""
 
 
-class TrialRecord(msgspec.Struct, kw_only=True, omit_defaults=True):
+class Change(Record, kw_only=True):
+    """A row that is new, changed or gone. A Redis key, a call, a mail and an ID of an effect are rows too."""
+
+    store: Store = "table"
+    table: str
+    """Or the name of the stub, of the effect, or of the key with `*` for what varies."""
+    verb: Literal["new", "changed", "gone"] = "new"
+    cells: dict[str, tuple[Cell, Cell]] = {}
+    """The old and the new value of each column or JSON path that differs."""
+    is_foreign: bool = False
+    """Whether the row has the ID of an earlier request, and not that of this one."""
+    expires: bool = False
+    idempotency_key: int = 0
+
+
+class Answer(Record, kw_only=True):
+    """What a client got."""
+
+    status: str
+    """That of HTTP, or "no answer". An operation of the file has "ok", "refused" or "error"."""
+    shape: str = ""
+    """The keys at the top of a JSON body, or the target of a redirect. They tell an error that has status 200."""
+    digest: str = ""
+    """Of the body and the cookies, without times."""
+    is_error: bool = False
+    """Whether it is neither a success nor the "no" of a healthy application."""
+
+    @property
+    def is_refusal(self) -> bool:
+        return not self.is_error and self.status.startswith(("4", "refused"))
+
+
+class Sample(Record, kw_only=True):
+    """Requests without a fault, one after the other."""
+
+    requests: list[str]
+    """Their names. There are two if the sample is for a race."""
+    race: Race | None = None
+    answers: list[Answer]
+    changes: list[Change] = []
+    first_changes: list[Change] = []
+    """For two different requests: the changes of the first alone."""
+
+
+class UsualMessage(Record, kw_only=True):
+    """A message that a request causes every time, so that a fault can wait for it. Its ends are services."""
+
+    source: str
+    dest: str
+    label: str
+    nth: int = 1
+    with_id: bool = False
+    """Whether `nth` counts only the messages that carry the request's ID."""
+    is_answer: bool = False
+    commits: bool = False
+    """Whether it asks for a lasting change, or confirms one."""
+    is_delivery: bool = False
+    """Whether it hands a job to a program: from a server unasked, or in the answer to a poll."""
+    exchange: int = 0
+    """The same for a call and its answer, and within a transaction."""
+    reads: list[str] = []
+    writes: list[str] = []
+    """Tables or Redis keys."""
+    locks: bool = False
+    is_refusable: bool = False
+    """Whether a fault can answer it with a status."""
+
+    @property
+    def caller(self) -> str:
+        return self.dest if self.is_answer else self.source
+
+    @property
+    def callee(self) -> str:
+        return self.source if self.is_answer else self.dest
+
+    def __str__(self) -> str:
+        if self.dest == CLIENTS:
+            return f"the answer of {self.source} to the client"
+        return f"{self.source} -> {self.dest}: {self.label}" + (f" #{self.nth}" if self.nth > 1 else "")
+
+
+class KnownRequest(Record, kw_only=True):
+    """A request of the scenario, or an operation of the file."""
+
+    name: str
+    """Such as `POST /orders/*`, with ` #2` if an earlier request has that name."""
+    status: str = ""
+    """Of its usual answer."""
+    is_operation: bool = False
+    is_safe: bool = False
+    """Whether its method promises to change nothing."""
+    is_idempotent: bool = False
+    is_async: bool = False
+    """Whether some of its work comes after its answer, or from a worker."""
+    has_outcomes: bool = False
+    """Whether `[expect.outcomes]` lets it end in several ways. Only its effects are compared then."""
+    messages: list[UsualMessage] = []
+    messages_if_first: list[UsualMessage] = []
+    """For a request that usually writes nothing: those that it causes if it overtakes the one before it."""
+    neighbours: dict[str, str] = {}
+    """The next requests that touch its data, each with why the two cannot be raced, or ""."""
+
+    @property
+    def reads(self) -> set[str]:
+        return {name for message in self.messages for name in message.reads}
+
+    @property
+    def writes(self) -> set[str]:
+        return {name for message in self.messages for name in message.writes}
+
+    def shares_data_with(self, other: "KnownRequest") -> bool:
+        """Return whether one writes a table or key that the other uses. A protocol that we cannot read hides that."""
+        ours, theirs = (
+            {each.dest for each in one.messages if each.commits and not each.is_answer} for one in (self, other)
+        )
+        is_hidden = bool(ours & theirs) and not (self.writes or other.writes)
+        return is_hidden or bool(self.writes & (other.reads | other.writes) or other.writes & self.reads)
+
+
+class KnownService(Record, kw_only=True):
+    """A service of the application."""
+
+    role: Literal["api", "worker", "server", "stub", "left out"]
+    """Clients call an "api". A "worker" is any other program."""
+    replicas: int = 1
+    why_it_forgets: str = ""
+    """For a server that is set up to lose acknowledged data in a crash."""
+    is_readable: bool = False
+    """For a server: whether chaosctl reads its data or its queues."""
+
+
+class KnownEffect(Record, kw_only=True):
+    """An entry of `[expect.effects]`."""
+
+    may_repeat: bool = False
+    tables: list[str] = []
+    """The tables, keys or stubs from which its query reads."""
+
+
+class WarmUp(Record, kw_only=True):
+    """What the runner has learned about the application before the first trial."""
+
+    services: dict[str, KnownService] = {}
+    requests: list[KnownRequest] = []
+    links: list[tuple[str, str]] = []
+    """Each service that has called another, with that one."""
+    polls: list[tuple[str, str]] = []
+    """Those links that the idle application uses."""
+    polled: list[str] = []
+    """The tables and keys that the idle application touches."""
+    idle_changes: list[Change] = []
+    contracts: dict[str, Contract] = {}
+    effects: dict[str, KnownEffect] = {}
+    tables: list[str] = []
+    """Those that are read."""
+    too_large: list[str] = []
+    work_pause_s: float = 0.0
+    """The silence after which work in the background is over."""
+    settle_s: float = 0.0
+    gaps: list[str] = []
+    notes: list[str] = []
+
+    def request(self, name: str) -> KnownRequest:
+        return next((each for each in self.requests if each.name == name), KnownRequest(name=name))
+
+    def role_of(self, service: str) -> str:
+        return self.services[service].role if service in self.services else "client"
+
+
+class TracedId(Record, kw_only=True):
+    """How often each declared effect of an operation lists one ID."""
+
+    operation: str
+    id: str
+    counts: dict[str, int]
+    is_acknowledged: bool = False
+    is_earlier: bool = False
+    """Whether it had all its effects before the trial."""
+
+
+class Outage(Record, kw_only=True):
+    """The application did not work after a trial."""
+
+    what: str
+    did_restart_help: bool
+    is_proven: bool
+    """Whether a healthy application would have worked by then."""
+
+
+class Trial(Record, kw_only=True):
     """What the runner saw during one trial."""
 
-    fault: str
-    request: str
-    """The name of the request."""
-    key: str
-    """The ID of the request."""
-    ids: list[str] = []
-    """All IDs that appeared in the effects during the trial."""
+    name: str
+    fault: dict[str, Any] = {}
+    """Its entry in `[[faults]]`."""
+    requests: list[str]
+    """The names. In a race, the first is held."""
+    race: Race | None = None
+    key: str = ""
+    """The ID of the first request."""
     missed: str = ""
-    """Why the fault did not happen; empty if it did."""
-    answers: list[str] = []
-    """The status of each request that was sent, the retries included."""
-    symptom: Symptom | None = None
-    was_late: bool = False
-    """Whether missing work came in the end, but so late that a search might have taken it for lost."""
-    remark: str = ""
-    """What was unusual but allowed."""
+    """Why the fault or the race did not happen; empty if it did."""
+    is_serialized: bool = False
+    """Whether a race was missed because the second request only waited inside the program."""
+    answers: list[Answer] = []
+    """Of each request that was sent, the retries included."""
+    changes: list[Change] = []
+    traces: list[TracedId] = []
+    unread: str = ""
+    """Why the changes could not be read."""
+    pending: str = ""
+    """Why work might still have come when the wait ended."""
+    is_cut_short: bool = False
+    """Whether its wait was short, because an earlier trial had waited for the same in vain."""
+    written_after_fault: list[str] = []
+    """The tables that programs wrote between the fault and the first answer."""
+    has_deadlock: bool = False
+    hung_s: float = 0.0
+    """How long a program waited for a stub, if it never gave up."""
+    scenario_output: list[str] | None = None
+    """Its last lines, if the scenario went on and failed, although it passes without the fault."""
+    outage: Outage | None = None
     messages: list[int] = []
-    """The IDs of its messages in the message log, without polls."""
     second_messages: list[int] = []
-    """Those that belong to the second request of a race."""
+    """The IDs of all its messages, and of those of the second request of a race."""
+
+
+class WarmedUp(RunnerEvent):
+    """The application is known well enough for trials."""
+
+    warm_up: WarmUp
+
+
+class Sampled(RunnerEvent):
+    """A sample was taken."""
+
+    sample: Sample
+
+
+class RestartSampled(RunnerEvent):
+    """A program was killed and started without any request. Many write something then."""
+
+    service: str
+    changes: list[Change]
 
 
 class TrialEnded(RunnerEvent):
-    """A trial and the wait for recovery from it are over."""
+    """A trial has ended, with its waits and probes."""
 
-    trial: TrialRecord
-
-
-def trials_of(recording: Recording) -> list[TrialRecord]:
-    """Return all trials, with the symptoms that only the last reading of the effects has shown."""
-    trials = [event.trial for event in events_of(recording, TrialEnded)]
-    final = final_reading(recording)
-    if final is None:
-        return trials
-    traces = {trace.id: trace for trace in final_traces(recording)}
-    return [trial if trial.symptom else _with_late_symptom(trial, traces, final) for trial in trials]
-
-
-def symptom_in(traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Symptom | None:
-    """Return the main way in which the effects of these requests break their contracts, if any."""
-    for trace in traces:
-        if repeated := contracts[trace.operation].repeated_effects(trace.counts):
-            title = f"{_quote_all(repeated)} happened twice."
-            details = [f"Found {trace.counts_text}."]
-            return Symptom(kind="doubled", title=title, details=details, subjects=repeated, is_traced=True)
-
-    for trace in traces:
-        if trace.is_incomplete:
-            absent = [effect for effect, count in trace.counts.items() if not count]
-            return Symptom(
-                kind="lost" if trace.is_acknowledged else "half done",
-                title=_describe_incomplete(trace, absent, contracts[trace.operation]),
-                details=[f"Found {trace.counts_text}."],
-                subjects=absent or list(trace.counts),
-                is_traced=True,
-            )
-    return None
-
-
-def _with_late_symptom(trial: TrialRecord, traces_by_id: Mapping[str, Trace], final: FinalReading) -> TrialRecord:
-    own_traces = [traces_by_id[traced_id] for traced_id in trial.ids if traced_id in traces_by_id]
-    symptom = symptom_in(own_traces, final.contracts)
-    if symptom is None:
-        return trial
-    is_proven = symptom.kind == "doubled" or final.is_conclusive
-    doubt = "" if is_proven else "It may be late. Add [expect.pending] or expect.deadline."
-    return replace(trial, symptom=replace(symptom, doubt=doubt))
-
-
-def _describe_incomplete(trace: Trace, absent: list[str], contract: Contract) -> str:
-    present = [effect for effect, count in trace.counts.items() if count]
-    if not present:
-        return f"An acknowledged {trace.operation} had no effect."
-    if len(contract.outcomes) > 1 or not absent:
-        return f"{_quote_all(present)} happened, which fits no outcome."
-    return f"{_quote_all(present)} happened without {_quote_all(absent)}."
-
-
-def _quote_all(effects: Sequence[str]) -> str:
-    return " and ".join(f'"{effect}"' for effect in effects)
+    trial: Trial

@@ -226,18 +226,19 @@ def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 
 def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     """Check `request`, which only a trial has (trial_file.py)."""
-    if not scope.experiment.has_trials:
-        for key in ("request", "race"):
-            if getattr(fault, key, None) is not None:
+    if not scope.experiment.trials:
+        for key in ("request", "race", "hang"):
+            if getattr(fault, key, None):
                 scope.diagnostics.add((*path, key), 'needs a file with application = "FILE".', at_key=True)
         return
 
+    holds = [key for key in ("race", "hang") if getattr(fault, key, None)]
     has_schedule = fault.at or fault.every or fault.after
     if not fault.request or not (fault.when or fault.length()) or has_schedule:
         problem = "a trial needs `request`, and `when` or `duration`. It cannot have `at`, `every` or `after`."
         scope.diagnostics.add(path, problem, at_key=True)
-    elif getattr(fault, "race", None) and not fault.selects_only_its_trigger():
-        scope.diagnostics.add((*path, "race"), "needs the message to hold in `when`, and no other selection or time.")
+    elif holds and not fault.selects_only_its_trigger():
+        scope.diagnostics.add((*path, holds[0]), "needs the message to hold in `when`, and no other selection or time.")
     else:
         scope.check_operation(fault.request, (*path, "request"))
 

@@ -153,7 +153,7 @@ class ServicesScope(Scope):
 
         Trials are stepwise too, but have rules of their own in faults.py.
         """
-        if not self.experiment.stepwise or self.experiment.has_trials:
+        if not self.experiment.stepwise or self.experiment.trials:
             return
         problem = "with `stepwise`, a fault needs `at` or `when`, a `duration`, and no `every`, `count` or `after`."
         for number, fault in enumerate(self.experiment.faults):
@@ -185,7 +185,7 @@ class ServicesScope(Scope):
         if len(services) == 1 or self._transport != "packets":
             return
         problem = 'needs labels, which messages have only with network = "streams".'
-        if experiment.has_trials:
+        if experiment.trials:
             name = next(name for name, service in services.items() if service.network)
             self.diagnostics.add(("system", "services", name, "network"), f"following one request {problem}")
             return

@@ -56,6 +56,8 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     locks: bool = False
     """Whether it asks for a lock, as SELECT FOR UPDATE does. The locks that every write takes do not count."""
     is_delivered: bool = False
+    is_abandoned: bool = False
+    """Whether the client has closed the connection before this message was delivered."""
     connection: int = 0
     """The number of its connection, from 1. A message to or from a client has 0."""
     exchange: int = 0

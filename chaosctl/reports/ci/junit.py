@@ -16,8 +16,10 @@ if its result is unexpected:
 from collections.abc import Mapping
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
+from chaosctl.analysis.history.files.exploration import read_exploration
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
+from chaosctl.reports.ci import findings
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.story import story_of
@@ -34,12 +36,15 @@ def render(run: StoredRun) -> str:
     """Return the XML document. Untrusted text is escaped, including the control characters that XML forbids."""
     suites = Element("testsuites", name="chaosctl")
     suite = SubElement(suites, "testsuite", name=story_of(run).name)
-    _add_verdict_case(suite, run)
-    evidence_lines = {explanation.name: list(explanation.lines()) for explanation in explain_checks(run)}
-    for check in summary.check_lines(run):
-        _add_case(suite, run, "checks", check, evidence_lines.get(check.name, []))
-    for threshold in summary.threshold_lines(run):
-        _add_case(suite, run, "thresholds", threshold, [])
+    if (exploration := read_exploration(run.folder)) is not None:
+        suite.extend(findings.test_cases(exploration))
+    else:
+        _add_verdict_case(suite, run)
+        evidence_lines = {explanation.name: list(explanation.lines()) for explanation in explain_checks(run)}
+        for check in summary.check_lines(run):
+            _add_case(suite, run, "checks", check, evidence_lines.get(check.name, []))
+        for threshold in summary.threshold_lines(run):
+            _add_case(suite, run, "thresholds", threshold, [])
 
     # Count now: `len(suite)` is the number of test cases only until the properties are inserted.
     counts = {counter: str(len(list(suite.iter(tag)))) for tag, counter in COUNTER_BY_ELEMENT.items()}

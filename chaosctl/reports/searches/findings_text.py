@@ -17,7 +17,7 @@ caused it, and an experiment file that repeats it. This sample is shortened:
 The report ends with what was not tested. The HTML page reuses the sentences of this text.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from textwrap import fill
 
@@ -36,11 +36,14 @@ from chaosctl.support.text import printable
 # The text lists only this many of each. explore.json has them all.
 MAX_OTHER_FAULTS = 3
 MAX_GAPS = 8
+MAX_NAMES = 4
 
 MAX_COPIED_CHARS = 4000
 
 
-def render(exploration: ApplicationExploration, folder: Path, symbols: Symbols, width: int) -> str:
+def render(
+    exploration: ApplicationExploration, folder: Path, symbols: Symbols, width: int, *, show_all: bool = False
+) -> str:
     """Return the report, wrapped to about `width` columns. `folder` holds explore.json."""
     lines = [str(headline(exploration, symbols)), *_wrap_indented(summary(exploration), width)]
     for finding in exploration.findings:
@@ -48,11 +51,13 @@ def render(exploration: ApplicationExploration, folder: Path, symbols: Symbols, 
         lines += ["", f"{symbols.verdicts[finding.verdict]} {printable(finding.title)}"]
         # The messages below are those of the first fault. `explanation` lists the other faults.
         lines += _wrap_indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
+        lines += ["", *_table(finding.rows)] if finding.rows else []
         lines += ["", *(f"  {line}" for line in diagram_lines(diagram, symbols, width - 2)), ""]
         lines += _wrap_indented(explanation(finding), width)
         lines += [f"  {heading}: {printable(line, MAX_COPIED_CHARS)}" for heading, line in lines_to_copy(finding)]
 
-    for heading, sentences in sections(exploration):
+    lines += ["", *_table(tried_rows(exploration))] if exploration.requests else []
+    for heading, sentences in sections(exploration, show_all=show_all):
         lines += ["", heading, *_wrap_indented(sentences, width)]
     return "\n".join([*lines, "", printable(str(folder))])
 
@@ -67,8 +72,16 @@ def summary(exploration: ApplicationExploration) -> Iterator[str]:
     """Yield the sentences below the headline."""
     yield exploration.why
     trials = count_text(exploration.planned, "trial")
-    requests = count_text(exploration.requests, "request")
-    yield f"chaosctl ran {exploration.tried} of {trials} for {requests} in {exploration.wall_s:.0f} s."
+    requests = count_text(len(exploration.requests), "request")
+    workers = f", on {exploration.workers} instances" if exploration.workers > 1 else ""
+    yield f"chaosctl ran {exploration.tried} of {trials} for {requests} in {exploration.wall_s:.0f} s{workers}."
+
+
+def tried_rows(exploration: ApplicationExploration) -> list[tuple[str, ...]]:
+    """Return a heading, and a row for each request with the number of its trials."""
+    columns = 4 if any(request.left for request in exploration.requests) else 3
+    rows = [(each.name, str(each.faults), str(each.races), str(each.left)) for each in exploration.requests]
+    return [row[:columns] for row in [("Tried", "faults", "races", "not run"), *rows]]
 
 
 def explanation(finding: Finding) -> Iterator[str]:
@@ -86,11 +99,27 @@ def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
     yield "Or add to [expect.accept]", f"{toml_text(finding.cause)} = {toml_text(MISSING_REASON)}"
 
 
-def sections(exploration: ApplicationExploration) -> list[tuple[str, list[str]]]:
+def sections(exploration: ApplicationExploration, *, show_all: bool) -> list[tuple[str, list[str]]]:
     """Return the headings below the findings, each with its sentences."""
-    not_tested = [*_truncate(exploration.gaps, MAX_GAPS), *exploration.not_tested]
-    everything = [("Accepted", exploration.accepted), ("Remarks", exploration.remarks), ("Not tested", not_tested)]
+    not_compared = []
+    for reason, names in exploration.not_compared.items():
+        shown = names if show_all else names[:MAX_NAMES]
+        more = f", and {len(names) - len(shown)} more (--all)" if names[len(shown) :] else ""
+        not_compared.append(f"{reason}: {', '.join(shown)}{more}.")
+    gaps = exploration.gaps if show_all else _truncate(exploration.gaps, MAX_GAPS)
+    everything = [
+        ("Accepted", exploration.accepted),
+        ("Remarks", exploration.remarks),
+        ("Not tested", [*gaps, *exploration.not_tested]),
+        ("Not compared", not_compared),
+    ]
     return [(heading, sentences) for heading, sentences in everything if sentences]
+
+
+def _table(rows: Sequence[Sequence[str]]) -> list[str]:
+    cells = [[printable(cell) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    return ["  " + "   ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
 
 
 def _truncate(lines: list[str], limit: int) -> list[str]:
@@ -101,4 +130,7 @@ def _truncate(lines: list[str], limit: int) -> list[str]:
 
 
 def _wrap_indented(sentences: Iterable[str], width: int) -> list[str]:
-    return [fill(printable(text), width, initial_indent="  ", subsequent_indent="    ") for text in sentences]
+    return [
+        fill(printable(text, MAX_COPIED_CHARS), width, initial_indent="  ", subsequent_indent="    ")
+        for text in sentences
+    ]

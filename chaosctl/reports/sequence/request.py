@@ -88,7 +88,7 @@ def _arrow(hop: Hop) -> Arrow:
 def _remark(hop: Hop) -> str:
     if hop.fault is None:
         return "again" if hop.is_repeated else ""
-    if "race" in hop.fault.details:
+    if "race" in hop.fault.details or "hang" in hop.fault.details:
         return "held"
     kind = hop.fault.kind
     if kind == "status":
@@ -98,7 +98,7 @@ def _remark(hop: Hop) -> str:
 
 
 def _rank(hop: Hop) -> Rank:
-    if hop.fault:
+    if hop.fault or (hop.is_clue and not hop.label.startswith("SELECT")):
         return Rank.ESSENTIAL
     if hop.is_clue or CLIENT in (hop.sender, hop.receiver):
         return Rank.TURN

@@ -58,6 +58,7 @@ class Application:
     settle_ns: int
     """How long readings must stay the same to count as final."""
     timeout_ns: int
+    effects: dict[str, list[str]] = field(default_factory=dict)
     traces: list[Trace] = field(default_factory=list)
     """What `refresh` has read last."""
     judged_ids: set[str] = field(default_factory=set)
@@ -162,12 +163,12 @@ class Application:
 
     # Readings and traces.
 
-    async def refresh(self) -> bool:
-        """Read the effects into `traces`, and return whether all queries worked."""
+    async def refresh(self) -> str:
+        """Read the effects into `effects` and `traces`. Return the error if a query fails."""
         reading = await self.queries.read(with_pending=False)
         if not reading.error:
-            self.traces = self._make_traces(reading)
-        return not reading.error
+            self.effects, self.traces = reading.effects, self._make_traces(reading)
+        return reading.error
 
     def _incomplete_traces(self, reading: Reading) -> list[Trace]:
         return [trace for trace in self._make_traces(reading) if trace.is_incomplete]

@@ -102,7 +102,7 @@ class Copies:
             raise copy.error(f"fails without any fault: {log.errors[0]}", advice)
         copy.require_passed(is_first=is_first)
         if not log.sent:
-            raise copy.error("sends no request", "It must send them to $BASE_URL, which is {url} in its arguments")
+            raise copy.silence_error()
 
     # For `Clients`.
 

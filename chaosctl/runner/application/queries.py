@@ -8,7 +8,7 @@ bypass the faults, and are not operations of the history. A result comes back in
 line of the node protocol.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from itertools import count
 from pathlib import Path
 
@@ -20,6 +20,7 @@ from chaosctl.experiment.placement import NodesByRole
 from chaosctl.experiment.validation.effects import services_for
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.runtimes.supervisor import REQUEST_FILE_PREFIX
 from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, Query, QueryRequest, QueryResult, query_of
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, RunError
@@ -103,7 +104,8 @@ class Queries:
             return QueryResult(error=f"{service} is down.")
 
         node = listening[0]
-        file = self._members.data_directory(node).with_name(f"query-{next(self._file_numbers)}.json")
+        name = f"{REQUEST_FILE_PREFIX}query-{next(self._file_numbers)}.json"  # Rows may have secrets.
+        file = self._members.data_directory(node).with_name(name)
         self._members.send_control(node, QueryRequest(query, str(file)))
         await self._clock.wait_while(
             lambda: not file.exists() and self._members.is_listening(node),
@@ -116,7 +118,7 @@ class Queries:
 class Backlog:
     """The work that is still pending.
 
-    The file may count that in `[expect.pending]`. Otherwise it is any queue or table that has grown, although it
+    The file may count that in `[expect.pending]`. Otherwise it is any queue that has grown, although it
     normally returns to its old size.
     """
 
@@ -126,9 +128,8 @@ class Backlog:
         self._usual_sizes: dict[str, int] = {}
         self._logs: set[str] = set()  # Queues that keep their items when all work is done.
 
-    async def reset(self, logs: Collection[str] = ()) -> None:
-        """Stop waiting for what is pending now. `logs` have kept their new items, although all work was done."""
-        self._logs.update(() if self._is_declared else logs)
+    async def reset(self) -> None:
+        """Stop waiting for what is pending now."""
         self._usual_sizes = await self._queue_sizes()
 
     async def learn_logs(self) -> None:
@@ -138,15 +139,13 @@ class Backlog:
         if not self._is_declared:
             self._logs.update(name for name, size in self._usual_sizes.items() if size > earlier_sizes.get(name, 0))
 
-    async def read(self, grown_tables: Mapping[str, float] | None = None) -> dict[str, float]:
-        """Return the pending work by name. `grown_tables` have more rows than the requests alone explain."""
+    async def read(self) -> dict[str, float]:
+        """Return the pending work by name."""
         backlog: dict[str, float] = {}
         for name, size in (await self._queue_sizes()).items():
             usual_size = self._usual_sizes[name] = min(size, self._usual_sizes.get(name, 0))
             if size > usual_size:
                 backlog[name] = size - usual_size
-        if grown_tables and not self._is_declared:
-            backlog |= grown_tables
         return {name: size for name, size in backlog.items() if name not in self._logs}
 
     async def _queue_sizes(self) -> dict[str, int]:

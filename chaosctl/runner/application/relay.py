@@ -20,17 +20,13 @@ from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.services.adapter.http.messages import Response
 
 
-class Answer(NamedTuple):
+class Reply(NamedTuple):
     """How a request ended."""
 
     status: str
     """The status of HTTP, or "no answer". An operation of the file has "ok", "refused" or "error"."""
     row: Operation
     response: Response | None
-
-    @property
-    def is_success(self) -> bool:
-        return self.row.type == "ok"
 
     @property
     def is_error(self) -> bool:
@@ -49,7 +45,7 @@ class Relay:
 
     async def send(
         self, request: Request, node: str, *, is_probe: bool = False, refusals: list[int] | None = None
-    ) -> Answer:
+    ) -> Reply:
         """Send a request once. Metrics ignore a probe.
 
         `refusals` are the statuses with which a healthy application says "no" to a scenario. Default: nearly all 4xx.
@@ -57,7 +53,7 @@ class Relay:
         request.log_mark = LogMark(self._members)
         if request.http is None:
             row = await self._clients.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
-            return Answer("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
+            return Reply("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
 
         name = f"{REQUEST_FILE_PREFIX}{next(self._file_numbers)}"
         file = self._members.data_directory(node).with_name(name).absolute()
@@ -70,9 +66,9 @@ class Relay:
             # The adapter may have got a response that a fault has then kept from the client.
             has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))
             if not has_response:
-                return Answer("no answer", row, None)
+                return Reply("no answer", row, None)
             response = msgspec.msgpack.decode(response_file.read_bytes(), type=Response)
-            return Answer(str(response.status), row, response)
+            return Reply(str(response.status), row, response)
         finally:
             file.unlink()
             response_file.unlink(missing_ok=True)

@@ -200,8 +200,13 @@ class Connection:
         message.is_delivered = True
         self._log(message, "delivered")
 
+    def client_left(self) -> None:
+        for message in self._in_transit.values():
+            message.is_abandoned = True
+
     def close(self) -> None:
         """Log the messages that were read but never delivered as dropped."""
+        self.client_left()
         for message in self._in_transit.values():
             self._log(message, "dropped", RESET)
 

@@ -30,7 +30,7 @@ from chaosctl.runner.cluster.launch import NO_LOSS, DiskLoss, LaunchConfig, data
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS
 from chaosctl.runner.runtimes.stderr_log import NodeStderr
-from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
+from chaosctl.support.errors import NOT_READY, USER_ERROR_PREFIX, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 INIT_CLIENT = "c0"
@@ -434,7 +434,9 @@ class Members:
             member.error_exits.append(ErrorExit(started_ns, self._journal.now_ns(), why))
 
         cause = f"{USER_ERROR_PREFIX}{stderr.user_error}" if stderr.user_error else _status_text(status)
-        if was_starting:
+        if was_starting and NOT_READY in why:
+            self.start_failures[name] = "was not ready in time. If it is only slow, raise its start_timeout"
+        elif was_starting:
             self.start_failures[name] = f"ended before {self.program.start_goal} ({cause})"
         elif not self._config.restarts_after_exit:
             self.start_failures[name] = f"ended before all nodes were ready ({cause})"

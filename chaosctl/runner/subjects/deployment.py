@@ -22,7 +22,7 @@ from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
     from chaosctl.runner.runtimes.processes import Processes
-    from chaosctl.runner.trials.driver import Search
+    from chaosctl.runner.trials.driver import TrialQueue
 
 MAX_QUOTED_CHARS = 60
 """How much of a malformed line is quoted if the system does not start."""
@@ -126,8 +126,8 @@ class Deployment:
 
     # The faults.
 
-    def make_driver(self, schedule: Schedule, search: "Search | None") -> Driver:
-        """Return the driver that the file asks for. If that is `Trials`, a `search` may choose them."""
+    def make_driver(self, schedule: Schedule, queue: "TrialQueue | None") -> Driver:
+        """Return the driver that the file asks for. If that is `Trials`, a `queue` may choose them."""
         return Timed(self.parts.clock, to_ns(self.parts.experiment.duration))
 
     def saw_fault(self, row: FaultRow) -> None:

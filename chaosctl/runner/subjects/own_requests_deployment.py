@@ -13,7 +13,6 @@ import trio
 from chaosctl.analysis.history.event_types.runner import RateChosen
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.changes import ChangeWatcher
 from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
@@ -21,8 +20,9 @@ from chaosctl.runner.application.relay import Relay
 from chaosctl.runner.preflight import try_application
 from chaosctl.runner.subjects.deployment import Driver, Parts
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
+from chaosctl.runner.trials.changes import ChangeWatcher
 from chaosctl.runner.trials.client import TrialClient
-from chaosctl.runner.trials.driver import Search, Trials
+from chaosctl.runner.trials.driver import TrialQueue, Trials
 from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.services.linux.carrier import Carrier
 
@@ -118,12 +118,12 @@ class TrialDeployment(OwnRequestsDeployment):
     async def prepare_load(self) -> None:
         """Do nothing: trials have a warm-up of their own."""
 
-    def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
+    def make_driver(self, schedule: Schedule, queue: TrialQueue | None) -> Driver:
         parts = self.parts
         client = TrialClient(parts.experiment.system, self.relay, parts.members, parts.journal, parts.clock)
-        watcher = ChangeWatcher(parts.experiment, self.application.queries)
+        watcher = ChangeWatcher(self.application, client)
         self.traffic.observers += [client.saw_message, watcher.saw_message]
-        return Trials(self.application, watcher, client, schedule, self.recovery, search)
+        return Trials(self.application, watcher, client, schedule, self.recovery, queue)
 
     def last_work_timeout_ns(self) -> int:
         """Return 0 unless the file counts pending work. Without that count, a longer wait would tell nothing."""

@@ -17,7 +17,7 @@ from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.preflight import WorkloadPreflight
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.subjects.deployment import Deployment, Driver, Parts
-from chaosctl.runner.trials.driver import Search
+from chaosctl.runner.trials.driver import TrialQueue
 from chaosctl.services.adapter.instructions import once_node
 from chaosctl.services.linux.carrier import Carrier, Run
 from chaosctl.services.linux.power_cut import can_lose_power, sync_disk
@@ -107,11 +107,11 @@ class ServiceDeployment(Deployment):
         random = random_stream(parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
         await WorkloadPreflight(parts.experiment.system, parts.workload, parts.clients, random).run()
 
-    def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
+    def make_driver(self, schedule: Schedule, queue: TrialQueue | None) -> Driver:
         """Return `Steps` for a stepwise file."""
         parts = self.parts
         if not parts.experiment.stepwise:
-            return super().make_driver(schedule, search)
+            return super().make_driver(schedule, queue)
         return Steps(
             parts.experiment,
             parts.workload,

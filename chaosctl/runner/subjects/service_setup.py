@@ -73,7 +73,7 @@ def results_folders_around(run_folder: Path) -> list[Path]:
 
 
 def _deployment_class(experiment: Experiment) -> type[ServiceDeployment]:
-    if experiment.has_trials:
+    if experiment.trials:
         return TrialDeployment
     return OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
 

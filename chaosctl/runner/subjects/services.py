@@ -56,7 +56,7 @@ class ServicesSubject(Subject):
 
     def with_own_checks(self, names: list[str]) -> list[str]:
         experiment = self.experiment
-        own_names = ["changes"] if experiment.has_trials else []
+        own_names = ["changes"] if experiment.trials else []
         if experiment.expect.effects and experiment.system.operations():
             own_names.append("effects")
         if experiment.has_own_requests:

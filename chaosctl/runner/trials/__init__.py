@@ -1,6 +1,6 @@
-"""Trials: one request to an otherwise idle application, with one fault or one competitor. `run` and `explore` use them.
+"""Runs trials and records them. `analysis/trials/` judges them, and `search/application/` chooses them.
 
-`driver.py` runs them, and names the module for each step. They build on `client.py`, which sends single requests,
-`walk.py`, which takes a copy of the scenario to the request under test, and `warm_up.py` and `samples.py`, which learn
-what that request does without a fault.
+`driver.py` names the module for each step of a trial. They build on `client.py`, which sends single requests,
+`playback.py`, which takes a copy of the scenario to the request under test, and `warm_up.py` and `samples.py`, which
+learn what that request does without a fault.
 """

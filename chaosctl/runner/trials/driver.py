@@ -1,51 +1,68 @@
-"""Runs trials, one after the other.
+"""Runs trials, one after the other. They come from the file, or from a `TrialQueue`.
 
 Each has these steps:
 
-1. Take a new copy of the scenario up to the target, the request that the trial names.
-2. Let the fault wait for its trigger, a certain message, and send the target. After an error, the client waits for the
-   end of the fault and tries again. In a race, the message is held while a second request runs (`injection.py`).
-3. Wait for the work (`work_wait.py`), and compare the changes with those without a fault (`outcome.py`).
-4. If the answers were the usual ones, let the scenario go on, so that its own assertions count.
+1. Take a new copy of the scenario up to the request that the trial names.
+2. Send that request into the fault. After an error, the client tries again. In a race, the message is held while a
+   second request runs (`injection.py`).
+3. Wait for the work (`late_work.py`).
+4. If all is as usual, let the scenario go on, so that its own assertions count.
 5. Send probes until every replica works again (`probes.py`). If that fails, `Recovery` restarts the programs.
-
-The trials come from the file, or from a *search* (`explore`). A search first runs many trials with short waits, only to
-find suspects. All other trials are *patient*: they wait as long as a verdict needs.
+6. If the changes look wrong, take more samples: they may differ even without a fault.
 """
 
-from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
 
 import trio
-from msgspec.structs import replace
 
-from chaosctl.analysis.history.changes import Changes, Measure
 from chaosctl.analysis.history.event_types.runner import NotTried
-from chaosctl.analysis.history.trials import Symptom, TrialEnded, TrialRecord
-from chaosctl.experiment.model import FaultTable
+from chaosctl.analysis.history.trials import Outage, RestartSampled, Trial, TrialEnded, WarmedUp, WarmUp
+from chaosctl.analysis.trials.judge import Judgement, Symptom
+from chaosctl.experiment.model import FaultTable, Race
+from chaosctl.experiment.services.default_plan import OUTAGE_S
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.faults.link_faults import Delay
-from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.changes import ChangeWatcher
 from chaosctl.runner.recovery import Recovery
+from chaosctl.runner.trials.changes import ChangeWatcher
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.injection import Injection
-from chaosctl.runner.trials.outcome import Outcome
-from chaosctl.runner.trials.probes import LATE_ADVICE, Probes, hits_server, needs_probes
-from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, Sampler, WaitingCopies
-from chaosctl.runner.trials.walk import Diverged, Target, Way
-from chaosctl.runner.trials.warm_up import WarmUp
-from chaosctl.runner.trials.work_wait import WorkWait
+from chaosctl.runner.trials.late_work import LateWork
+from chaosctl.runner.trials.playback import Diverged, Step
+from chaosctl.runner.trials.probes import Probes, needs_probes
+from chaosctl.runner.trials.samples import SAMPLE_COUNT, Sampler, WaitingCopies
+from chaosctl.runner.trials.warm_up import MAX_OUTCOME_ATTEMPTS, Learner
 
-MAX_RECHECKS = 2
-"""How often a wrong measure makes chaosctl take new samples, to see whether it is stable."""
+STUCK = "stuck"
+"""Among the known causes: an outage has had the whole time."""
 
-MAX_RECORDED_MESSAGES = 2000
+
+class QueuedTrial(NamedTuple):
+    """A fault, and the causes for which other trials have waited in vain. The runner adds to them."""
+
+    fault: FaultTable
+    known_causes: set[str]
+
+
+class TrialQueue(Protocol):
+    """Gives trials to one instance of an application."""
+
+    def say(self, activity: str) -> None:
+        """Show what the runner waits for."""
+
+    def is_up(self, warm_up: WarmUp | None) -> None:
+        """Note that the application has served the scenario once, and later that the warm-up is over."""
+
+    async def take(self) -> QueuedTrial | None:
+        """Wait for the next trial. Return None at the end."""
+
+    def done(self, queued: QueuedTrial, judgement: Judgement, *, is_broken: bool) -> None:
+        """Take the result. If the application `is_broken`, the runner takes no further trial."""
 
 
 @dataclass
@@ -57,227 +74,192 @@ class Trials:
     client: TrialClient
     schedule: Schedule
     recovery: Recovery
-    search: "Search | None"
-    """Chooses the trials. Without one, those of the file are run."""
-    is_patient: bool = True
-    """A search clears this while it looks for suspects."""
-    is_broken: bool = False
-    """Whether even a restart did not repair the application, so that no further trial can run."""
-    say: Callable[[str], None] = lambda _text: None
-    """Tells the user about a long wait."""
-    _has_waited_in_vain: bool = False
-    _rechecks: Counter[tuple[Target, Measure]] = field(default_factory=Counter)
-    _restart_changes: dict[str, Changes] = field(default_factory=dict)
-    """By the target of a crash: what it changes without any request."""
-    _passes_scenario: dict[tuple[Target, Way], bool] = field(default_factory=dict)
-    """Whether the scenario passes if a target is sent in that way without a fault, as far as that was tried."""
-
-    def __post_init__(self) -> None:
-        self.clock = self.client.clock
-        self._journal = self.application.journal
+    queue: TrialQueue | None
+    _is_broken: bool = False
+    """Whether even a restart did not repair the application."""
+    _passes_scenario: dict[tuple[object, ...], bool] = field(default_factory=dict)
+    """Whether the scenario passes if these steps are sent in this way without a fault, as far as that was tried."""
 
     async def run(self) -> None:
+        journal, queue = self.application.journal, self.queue
         async with trio.open_nursery() as nursery:
-            self.sampler = Sampler(self.application, self.watcher, self.client, nursery)
-            await WarmUp(self.sampler).run()
-            await (self.search(self) if self.search else self._run_file())
+            self._sampler = Sampler(self.application, self.watcher, self.client, nursery)
+            self._judge = self._sampler.judge
+            learner = Learner(self._sampler, self._say)
+            await learner.discover_steps()
+            if queue:
+                queue.is_up(None)
+            journal.event(WarmedUp, warm_up=await learner.learn())
+            if queue:
+                queue.is_up(self._judge.warm_up)
+            while queue and not self._is_broken and (queued := await queue.take()):
+                queue.done(queued, await self._repeat(*queued), is_broken=self._is_broken)
 
-    async def _run_file(self) -> None:
-        faults = self.application.experiment.faults
-        for name, fault in zip(fault_names(faults), faults, strict=True):
-            if self.is_broken:
-                self._journal.event(NotTried, fault=name, why="the application did not recover from an earlier fault")
-            else:
-                await self.repeat_trial(fault.model_copy(update={"name": name}))
+            faults = self.application.experiment.faults
+            for name, fault in zip(fault_names(faults), faults, strict=True):
+                if self._is_broken:
+                    journal.event(NotTried, fault=name, why="the application did not recover from an earlier fault")
+                else:
+                    await self._repeat(fault.model_copy(update={"name": name}), set())
 
-    async def repeat_trial(self, fault: FaultTable) -> list[TrialRecord]:
-        """Run a trial up to `count` times, until it goes wrong."""
-        trials: list[TrialRecord] = []
+    def _say(self, activity: str) -> None:
+        if self.queue:
+            self.queue.say(activity)
+
+    async def _repeat(self, fault: FaultTable, known_causes: set[str]) -> Judgement:
+        """Run a trial up to `count` times, until it goes wrong. Record each, and return the verdict on the last."""
         for _ in range(fault.count or 1):
-            trials.append(await self.run_trial(fault.model_copy(update={"count": None})))
-            if trials[-1].missed or trials[-1].symptom:
-                break
-        return trials
-
-    async def run_trial(self, fault: FaultTable) -> TrialRecord:
-        """Run a trial, and record it. Its fault is *missed* if the trigger does not come, even at a second try."""
-        trial = TrialRecord(fault=fault.name or fault.kind, request=fault.request or "", key="")
-        targets = {target.name: target for target in self.sampler.targets()}
-        target = targets.get(trial.request)
-        if target is None:
-            trial.missed = unknown_name_text("request", trial.request, tuple(targets)).removesuffix(".")
-        else:
             # The trigger may be a message that only some outcomes cause, such as a refund.
-            for _ in range(MAX_OUTCOME_ATTEMPTS if self.sampler.alternative_outcomes(target) else 2):
-                trial = await self._try(target, fault, TrialRecord(fault=trial.fault, request=trial.request, key=""))
-                if not trial.missed or self.is_broken:
+            for _ in range(
+                MAX_OUTCOME_ATTEMPTS if self._judge.warm_up.request(fault.request or "").has_outcomes else 2
+            ):
+                trial = await self._try(fault.model_copy(update={"count": None}), known_causes)
+                if not trial.missed or trial.is_serialized or trial.outage:
                     break
-        self._journal.event(TrialEnded, trial=trial)
-        return trial
+            self.application.journal.event(TrialEnded, trial=trial)
+            judgement = self._judge.judge(trial)
+            if trial.missed or judgement.symptom:
+                break
+        return judgement
 
-    async def _try(self, target: Target, fault: FaultTable, trial: TrialRecord) -> TrialRecord:
-        """Take the steps of a trial once, and return `trial` with what has come of it."""
-        way = _way_of(fault)
-        known_ids = await self.sampler.known_ids()
+    async def _try(self, fault: FaultTable, known_causes: set[str]) -> Trial:
+        """Take the steps of a trial once."""
+        race = fault.race if isinstance(fault, Delay) else None
+        table = fault.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name"}, warnings=False)
+        trial = Trial(name=fault.name or fault.kind, fault=table | {"kind": fault.kind}, requests=[], race=race)
+        steps: list[Step] = []
         try:
-            await self._require_samples(target, way)
-            async with self.sampler.copies_at(target, way) as copies:
-                outcome = await self._send_into_fault(target, fault, copies, trial)
-                seems_right = not (trial.missed or trial.symptom or _is_burst(fault))
-                failed_output = await self._go_on(outcome, copies) if seems_right else None
+            steps = self._steps_of(trial)
+            await self._prepare(fault, steps, race)
+            async with self._sampler.copies_at(steps, race) as copies:
+                await self._inject(fault, trial, copies, known_causes)
+            if needs_probes(trial, self._judge) and not trial.missed:
+                await self._probe(trial, known_causes)
+        except _Impossible as error:
+            trial.missed = str(error)
         except Diverged as error:
             trial.missed = str(error)
-            await self._recover(target)
-            return trial
+            await self._probe(trial, known_causes)
 
-        if not trial.missed and needs_probes(outcome, fault) and (stuck := await self._recover(target, fault)):
-            trial.symptom = stuck
-        elif trial.symptom:
-            trial.symptom = await self._recheck(outcome, trial.symptom, fault)
-        elif failed_output is not None and await self._is_scenario_right(target, way):
-            title = f"{target.name} had its usual answer and changes, but the scenario then failed."
-            trial.symptom = Symptom(kind="scenario fails", title=title, details=failed_output[-3:])
-
-        await self.application.refresh()
-        trial.ids = list(dict.fromkeys(each.id for each in (*outcome.traces, *self.sampler.new_traces(known_ids))))
-        if trial.symptom or outcome.is_sent_twice or _is_burst(fault):
-            self.application.judged_ids.update(trial.ids)
+        if trial.scenario_output is not None and not await self._is_scenario_right(steps, race):
+            trial.scenario_output = None
+        if (symptom := self._judge.judge(trial).symptom) and not trial.is_cut_short and not self._is_broken:
+            await self._recheck(fault, trial, steps, symptom)
         return trial
 
-    async def _recover(self, target: Target, fault: FaultTable | None = None) -> Symptom | None:
-        """Wait until the application works again. Return the symptom if it takes a restart, or even that fails."""
-        probes = Probes(self.sampler, target, fault, self.say, patient=self.is_patient)
-        symptom = await probes.find_outage(self.recovery)
-        self.is_broken |= probes.is_broken
-        return symptom
+    def _steps_of(self, trial: Trial) -> list[Step]:
+        """Return the one or two steps of a trial, and note their names. Raises _Impossible."""
+        steps = {step.name: step for step in self._sampler.steps()}
+        first = trial.fault.get("request", "")
+        trial.requests = [first, trial.fault.get("with", first)] if trial.race else [first]
+        if trial.race == "together" and "with" not in trial.fault and first in steps:
+            partners = [name for name, step in steps.items() if name != first and step.group == steps[first].group]
+            if not partners:
+                raise _Impossible(f"the scenario sends no request together with {first}. Name one in `with`")
+            trial.requests[1] = partners[0]
+        if unknown := [name for name in trial.requests if name not in steps]:
+            raise _Impossible(unknown_name_text("request", unknown[0], tuple(steps)).removesuffix("."))
+        return [steps[name] for name in trial.requests]
 
-    async def _require_samples(self, target: Target, way: Way) -> None:
-        """Take the samples with which the outcome will be compared. Raises Diverged."""
-        if way == "together" and target.partner is None:
-            raise Diverged(f"the scenario sends no request together with {target.name}")
-        for racer in target.racers(way):
-            await self.sampler.require(racer, "once")
-            if way in ("two-users", "together"):
-                await self.sampler.require(racer, way)
-            elif not target.is_idempotent and self.may_send_again(target):
-                await self.sampler.require(racer, "twice")
+    async def _prepare(self, fault: FaultTable, steps: list[Step], race: Race | None) -> None:
+        """Take the samples with which the trial will be compared. Raises Diverged and _Impossible."""
+        for order in self._orders(steps, race):
+            await self._sampler.require(*order)
+            if race == "together" and order[0][0].number < order[0][1].number:
+                later = order[0][1]
+                answer = self._judge.samples_of([step.name for step in order[0]], race)[0].answers[1]
+                if answer.status != later.status and (answer.is_refusal or answer.is_error):
+                    raise _Impossible(f"sent ahead of its time, {later.name} gets {answer.status}")
+        # Some clients give up only at their first reconnection, as in celery#8030. So an outage meets new programs.
+        length = fault.length()
+        if fault.kind == "crash" and length and length.high >= OUTAGE_S and self.queue:
+            await self.recovery.restart_programs()
+            await self._probe(Trial(name="", requests=[], missed="restart"), set())
 
-    def may_send_again(self, target: Target) -> bool:
-        """Return whether the outcome of a repeated request can be judged."""
-        return target.is_idempotent or not self.sampler.alternative_outcomes(target)
+    def _orders(self, steps: list[Step], race: Race | None) -> list[tuple[Sequence[Step], Race | None]]:
+        """Return the ways to send requests one after the other, whose samples a trial needs."""
+        if race == "together":
+            earlier, later = sorted(steps, key=lambda step: step.number)
+            return [([earlier, later], race), ([later, earlier], race)]
+        request = self._judge.warm_up.request(steps[0].name)
+        is_like_once = race != "two-users" and (request.is_idempotent or request.has_outcomes)
+        return [] if is_like_once else [([steps[0], steps[0]], race or "twice")]
 
-    # The request and its fault.
-
-    async def _send_into_fault(
-        self, target: Target, fault: FaultTable, copies: WaitingCopies, trial: TrialRecord
-    ) -> Outcome:
-        """Send the requests, wait for their work, and write to `trial` what has come of it."""
-        await self.client.wait_for_quiet()
-        known_ids = await self.sampler.known_ids()
-        complete_ids = {trace.id for trace in self.application.traces if trace.outcome is not None}
-        await self.watcher.begin()
-        way = _way_of(fault)
-        outcome = Outcome(self.sampler, target, way, self.clock.now_ns(), complete_ids, known_ids)
-        injection = Injection(fault, self.schedule, outcome)
-        trial.key = copies.requests[0].key
-        if way == "once":
-            await injection.send(copies.requests[0], may_retry=self.may_send_again(target))
-        else:
-            trial.second_messages = _recorded_ids(await injection.race(copies.requests))
-        trial.answers = [answer.status for answer in outcome.answers]
-        if not injection.has_begun:
-            trial.missed = injection.planned.why_not_started
-        if trial.missed or _is_burst(fault):
-            await outcome.read()
-        else:
-            work = WorkWait(outcome, is_patient=self.is_patient)
-            trial.symptom = await self._wait_for_work(work, outcome)
-            trial.was_late = work.was_late and not trial.symptom
-        trial.messages = _recorded_ids(self.client.activity_since(outcome.since_ns))
-        trial.remark = outcome.remark() or injection.remark
-        return outcome
-
-    # Judging.
-
-    async def _wait_for_work(self, work: WorkWait, outcome: Outcome) -> Symptom | None:
-        """Return the symptom of a trial, once its work has ended or has had its time."""
-        if self.is_patient:
+    async def _inject(self, fault: FaultTable, trial: Trial, copies: WaitingCopies, known_causes: set[str]) -> None:
+        injection = Injection(trial, copies, self._sampler, self.schedule)
+        await injection.run(fault)
+        if not trial.missed and not fault.extra_requests() and not trial.hung_s:
             self.recovery.has_timed_out = False  # Each trial gets the whole examination.
-            unserved = await self.recovery.find_outage(work.wait, self.recovery.work_timeout_ns)
+            wait = LateWork(injection, self._sampler, known_causes).wait
+            unserved = await self.recovery.find_outage(wait, self.recovery.work_timeout_ns)
             if unserved and unserved[0].is_required:
-                title = f"The work of {outcome.target.name} was stuck until restarted."
-                return Symptom(kind="stuck", title=title, details=[f"Until then, {unserved[0].error}."])
+                trial.outage = Outage(what=f"Until then, {unserved[0].error}.", did_restart_help=True, is_proven=True)
+            symptom = self._judge.judge(trial).symptom
         else:
-            # One bug often makes dozens of trials wait, and the whole time for each would only make a search slow.
-            timeout_ns = 2 * self.client.wait_limit_ns if self._has_waited_in_vain else self.recovery.timeout_ns
-            self._has_waited_in_vain |= bool(await work.wait(timeout_ns))
-        symptom = outcome.symptom()
-        if work.doubt:
-            await self.sampler.backlog.reset()
-        if symptom and work.doubt:
-            return replace(symptom, doubt=f"It may be late: {work.doubt}. {LATE_ADVICE}")
-        return symptom
+            await self.client.wait_for_quiet(copies.steps[0].quiet_ns)
+            symptom = await injection.read()
+        if trial.pending or symptom:
+            await self._sampler.backlog.reset()
 
-    async def _recheck(self, outcome: Outcome, symptom: Symptom, fault: FaultTable) -> Symptom | None:
-        """Take new samples, and return the symptom if they agree with the old ones in what is wrong."""
-        if symptom.kind == "stuck":  # Samples say nothing about that.
-            return symptom
-        target = outcome.target
-        measures = [difference.measure for difference in outcome.differences()]
-        if any(self._rechecks[target, measure] < MAX_RECHECKS for measure in measures):
-            self._rechecks.update((target, measure) for measure in measures)
-            with suppress(Diverged):
-                for racer, way, _ in outcome.references():
-                    await self.sampler.take(racer, way)
-        if fault.kind == "crash" and any(difference.is_surplus for difference in outcome.differences()):
-            outcome.excuse(await self._changes_of_restart(fault))
-        fresh = outcome.symptom()
-        return replace(fresh, doubt=symptom.doubt) if fresh else None
+        is_sent_once = (
+            len(trial.answers) == len(trial.requests) and trial.race != "twice" and not fault.extra_requests()
+        )
+        if symptom or not (
+            is_sent_once or copies.steps[0].is_idempotent
+        ):  # The last reading must not judge them again.
+            self.application.judged_ids.update(trace.id for trace in trial.traces)
+        if not (symptom or trial.missed) and self._may_go_on(trial, copies.steps) and not fault.extra_requests():
+            trial.scenario_output = await copies.finish(injection.replies)
 
-    async def _changes_of_restart(self, crash: FaultTable) -> Changes:
-        """Return what the same crash changes without a request. Many programs write something when they start."""
-        if str(crash.target) not in self._restart_changes and not hits_server(crash, self.client.system):
-            await self.client.wait_for_quiet()
-            await self.watcher.begin()
-            self.schedule.add(crash.model_copy(update={"when": None, "name": f"crash of {crash.target}, idle"}))
-            await self.clock.wait_while(self.schedule.is_busy)
-            await self.client.wait_for_restarts()
-            await self.clock.sleep(self.sampler.patience_ns)
-            self._restart_changes[str(crash.target)] = await self.watcher.read()
-        return self._restart_changes.get(str(crash.target), {})
+    def _may_go_on(self, trial: Trial, steps: Sequence[Step]) -> bool:
+        """Return whether the scenario has got answers that it expects, or that it gets in the other order."""
+        if len(trial.answers) != len(steps) or not self._passes_scenario.get((*steps, trial.race), True):
+            return False
+        judged = zip(steps, trial.answers, strict=True) if trial.race != "twice" else [(steps[0], trial.answers[0])]
+        has_error = any(answer.is_error for answer in trial.answers)
+        return not has_error and not any(self._judge.has_failed(step.name, answer) for step, answer in judged)
 
-    async def _go_on(self, outcome: Outcome, copies: WaitingCopies) -> list[str] | None:
-        """Let the scenario go on if its answers are possible without a fault. Return its last output if it fails."""
-        may_pass = self._passes_scenario.get((outcome.target, outcome.way), True)
-        if not (outcome.has_usual_answers and may_pass):
-            return None
-        for request, answer in zip(copies.requests, outcome.answers, strict=True):
-            request.respond(answer.response)
-        return await copies.finish()
-
-    async def _is_scenario_right(self, target: Target, way: Way) -> bool:
+    async def _is_scenario_right(self, steps: list[Step], race: Race | None) -> bool:
         """Return whether the scenario passes with the same requests and no fault. It may not expect a second one."""
-        if (target, way) not in self._passes_scenario:
-            try:
-                results = [await self.sampler.passes_scenario(racer, way) for racer in target.racers(way)]
-            except Diverged:
-                results = [False]
-            self._passes_scenario[target, way] = all(results)
-        return self._passes_scenario[target, way]
+        if (*steps, race) not in self._passes_scenario:
+            orders = [order for order, _ in self._orders(steps, race)] if race == "together" else [steps]
+            if any(step.is_safe for step in steps):  # The scenario gets no answer from the other order: see `finish`.
+                orders = orders[:1]
+            self._passes_scenario[*steps, race] = all(
+                [await self._sampler.passes_scenario(each, race) for each in orders]
+            )
+        return self._passes_scenario[*steps, race]
+
+    async def _probe(self, trial: Trial, known_causes: set[str]) -> None:
+        outage = await Probes(self._sampler, trial, self._say).find_outage(
+            self.recovery, is_hasty=STUCK in known_causes
+        )
+        if outage:
+            trial.outage = trial.outage or outage
+            trial.is_cut_short |= STUCK in known_causes
+            self._is_broken = not outage.did_restart_help
+            known_causes.add(STUCK)
+
+    async def _recheck(self, fault: FaultTable, trial: Trial, steps: list[Step], symptom: Symptom) -> None:
+        """Take the samples that could show that a trial is right after all."""
+        sampler, crashed = self._sampler, str(fault.target)
+        if symptom.differences:
+            with suppress(Diverged):
+                if not trial.race:
+                    await sampler.require(steps, None, SAMPLE_COUNT + 2)
+                for order in self._orders(steps, trial.race) if len(trial.answers) > 1 else ():
+                    await sampler.require(*order, SAMPLE_COUNT)
+        is_program = self._judge.warm_up.role_of(crashed) in ("api", "worker")
+        if symptom.differences and fault.kind == "crash" and is_program and crashed not in self._judge.restarts:
+            await self.client.wait_for_quiet()
+            await self.watcher.begin(set())
+            self.schedule.add(fault.model_copy(update={"when": None, "name": f"crash of {crashed}, idle"}))
+            await self.client.clock.wait_while(self.schedule.is_busy)
+            await self.client.wait_for_restarts()
+            await self.client.clock.sleep(sampler.work_pause_ns)
+            self._judge.restarts[crashed] = sampler.redactor.redact(await self.watcher.read())
+            self.application.journal.event(RestartSampled, service=crashed, changes=self._judge.restarts[crashed])
 
 
-Search = Callable[[Trials], Awaitable[None]]
-"""Chooses and runs trials after the warm-up."""
-
-
-def _way_of(fault: FaultTable) -> Way:
-    return fault.race if isinstance(fault, Delay) and fault.race else "once"
-
-
-def _is_burst(fault: FaultTable) -> bool:
-    """Return whether a fault takes several requests. It then tests only the recovery, and not what they change."""
-    return fault.extra_requests() > 0
-
-
-def _recorded_ids(messages: list[LabelledMessage]) -> list[int]:
-    return [message.id for message in messages[:MAX_RECORDED_MESSAGES]]
+class _Impossible(Exception):
+    """A trial cannot happen, although the application works. The text says why."""

@@ -1,6 +1,6 @@
-"""Sends the request of a trial into its fault. The fault waits for its *trigger*, a message that the request causes.
+"""Sends the requests of one trial into its fault, and waits for their work. The fault waits for a certain message.
 
-A plain fault may break the request, and the client then retries as a real one would. In a *race*, the fault only holds
+A plain fault may break the request, and the client then retries as a real one would. In a race, the fault only holds
 the message, so that a second request runs in the middle of the first:
 
     first request    --- SELECT ------ (UPDATE is held) ------------------ UPDATE --->
@@ -9,146 +9,215 @@ the message, so that a second request runs in the middle of the first:
 
 import trio
 
+from chaosctl.analysis.history.trials import TracedId, Trial
+from chaosctl.analysis.trials.judge import Symptom
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
-from chaosctl.runner.application.relay import Answer
+from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.application.scenario import Request
-from chaosctl.runner.trials.outcome import Outcome
+from chaosctl.runner.trials.samples import Sampler, WaitingCopies
 from chaosctl.runner.workloads.clients import BACKOFF_NS
-from chaosctl.support.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MAX_RETRIES = 4
 
 LOCK_WAIT_NS = 250 * NS_PER_MS
 """A request that has had no answer from a server for this long waits for a lock."""
 
+MAX_RECORDED_MESSAGES = 2000
+
 FIRST, SECOND = 0, 1
 """The two requests of a race, which are also the replicas that get them."""
 
 
 class Injection:
-    """Adds a fault to the schedule. `send` or `race` then triggers it, and puts the answers into `outcome`."""
+    """One trial, from just before its first request. It writes all that it sees to `trial`."""
 
-    def __init__(self, fault: FaultTable, schedule: Schedule, outcome: Outcome) -> None:
-        self.planned = schedule.add(fault)
-        self.remark = ""
-        """What the report should say about the retries, if anything."""
+    def __init__(self, trial: Trial, copies: WaitingCopies, sampler: Sampler, schedule: Schedule) -> None:
+        self.trial = trial
+        self.steps = copies.steps
+        self.replies: list[Reply] = []
+        self.may_retry = False
+        """Whether the request has failed so far, and sending it again would give a result that can be judged."""
+        self._requests = copies.requests
+        self._sampler = sampler
         self._schedule = schedule
-        self._outcome = outcome
-        self._target = outcome.target
-        self._sampler = outcome.sampler
-        self._client = outcome.sampler.client
-        self._clock = self._client.clock
+        self._client = sampler.client
+        self._clock = sampler.client.clock
+
+    async def run(self, fault: FaultTable) -> None:
+        """Send the requests, and return when the fault is over."""
+        application, trial = self._sampler.application, self.trial
+        await self._client.wait_for_quiet()
+        await self._sampler.watcher.begin({request.key for request in self._requests})
+        self.known_ids = {trace.id for trace in application.traces}
+        self._complete_ids = {trace.id for trace in application.traces if trace.outcome is not None}
+        self.since_ns = self._clock.now_ns()
+        trial.key = self._requests[0].key
+        self._planned = self._schedule.add(fault)
+        if trial.race:
+            await self._race()
+        else:
+            await self._send_into_fault(self._requests[0])
+        if not self._has_begun:
+            trial.missed = self._planned.why_not_started
+
+    async def read(self) -> Symptom | None:
+        """Read the changes and the effects, and return what the judge finds wrong with them."""
+        sampler, trial = self._sampler, self.trial
+        trial.changes = sampler.redactor.redact(await sampler.watcher.read())
+        trial.unread = sampler.watcher.error
+        trial.answers += map(sampler.answer_of, self.replies[len(trial.answers) :])
+        damaged = [each for each in sampler.application.traces if each.is_incomplete and each.id in self._complete_ids]
+        trial.traces = [
+            TracedId(
+                operation=trace.operation,
+                id=trace.id,
+                counts=trace.counts,
+                is_acknowledged=trace.is_acknowledged,
+                is_earlier=trace.id in self._complete_ids,
+            )
+            for trace in sampler.new_traces(self.known_ids) + damaged
+        ]
+        activity = self._client.activity_since(self.since_ns)
+        trial.messages = [message.id for message in activity[:MAX_RECORDED_MESSAGES]]
+        trial.has_deadlock = any(message.is_deadlock for message in activity)
+        return sampler.judge.judge(trial).symptom
 
     @property
-    def has_begun(self) -> bool:
-        return self.planned.occurrence_count > 0
+    def _has_begun(self) -> bool:
+        return self._planned.occurrence_count > 0
 
-    async def send(self, request: Request, *, may_retry: bool) -> None:
+    # A fault.
+
+    async def _send_into_fault(self, request: Request) -> None:
         """Send a request, and again after an unusual answer."""
-        answer = await self._client.send(request)
-        self._outcome.answers.append(answer)
+        sampler, step = self._sampler, self.steps[0]
+        is_released = trio.Event()
+        self._planned.hold = is_released.wait if self.trial.fault.get("hang") else None
+        self.replies.append(await self._client.send(request))
         await self._wait_for_trigger()
-        burst_size = self.planned.fault.extra_requests()
+        if self._planned.hold:
+            await self._wait_for_timeout()
+            is_released.set()
+            self._schedule.end_hold(self._planned)
+        burst_size = self._planned.fault.extra_requests()
         for _ in range(burst_size):
-            if self.planned.active_count:
+            if self._planned.active_count:
                 await self._client.send(request)
         await self._clock.wait_while(self._schedule.is_busy)
         await self._client.wait_for_restarts()
 
-        is_broken_by_fault = self.has_begun and answer.status != self._target.status
-        if is_broken_by_fault and may_retry and not burst_size:
-            await self._retry(request)
+        is_broken_by_fault = self._has_begun and sampler.judge.has_failed(step.name, sampler.answer_of(self.replies[0]))
+        can_be_judged = step.is_idempotent or not sampler.judge.warm_up.request(step.name).has_outcomes
+        self.may_retry = is_broken_by_fault and can_be_judged and not burst_size and not self.trial.hung_s
+        if self.may_retry:
+            await self._client.wait_for_quiet()
+            await self.read()
+            self.trial.written_after_fault = _written_after_fault(self._client.activity_since(self.since_ns))
+        while self.may_retry and len(self.replies) <= MAX_RETRIES:
+            await self._clock.sleep((len(self.replies) - 1) * BACKOFF_NS)  # A pool may hand out more dead connections.
+            await self.retry()
 
-    async def _retry(self, request: Request) -> None:
-        """Send a request again until it succeeds, or has had an effect in spite of its error."""
-        outcome = self._outcome
-        await self._client.wait_for_quiet()
-        await outcome.read()
-        was_half_done = bool(outcome.differences()) and not self._target.is_async
-        for retry in range(1, MAX_RETRIES + 1):
-            before = outcome.changes
-            outcome.answers.append(await self._client.send(request, replica=retry))
-            if outcome.answers[-1].is_success:
-                if was_half_done:
-                    self.remark = "a fault leaves it half done, until the client's retry completes it"
-                return
-            # A pool may hand out more dead connections, or a lock may have to expire.
-            await self._clock.sleep(retry * BACKOFF_NS)
-            await self._client.wait_for_restarts()
-            await outcome.read()
-            is_done = outcome.changes and not outcome.differences()
-            # Samples exist only for once and twice, so the effect of a further retry could not be judged.
-            would_repeat_effect = outcome.changes != before and not self._target.is_idempotent
-            if is_done or would_repeat_effect:
-                return
-        self.remark = f"after a fault, each of {MAX_RETRIES} retries failed too"
+    async def retry(self) -> None:
+        """Send the request again, and note whether another retry may follow."""
+        judge, step = self._sampler.judge, self.steps[0]
+        await self._client.wait_for_restarts()
+        before = judge.own(self.trial.changes, frozenset([step.name]))
+        self.replies.append(await self._client.send(self._requests[0], replica=len(self.replies)))
+        symptom = await self.read()
+        after = judge.own(self.trial.changes, frozenset([step.name]))
+        before, after = ([each for each in side if not each.expires] for side in (before, after))
+        # Samples exist only for once and twice, so the effect of a further retry could not be judged.
+        would_repeat_effect = after != before and not step.is_idempotent
+        is_done = (after and not symptom) or not judge.has_failed(step.name, self.trial.answers[-1])
+        self.may_retry = not (is_done or would_repeat_effect)
 
-    async def race(self, requests: list[Request]) -> list[LabelledMessage]:
-        """Hold a message of the first request while the second runs. Return the messages of the second."""
-        answers: dict[int, Answer] = {}
+    async def _wait_for_timeout(self) -> None:
+        """Wait until the program gives up on the answer that is held. Note it if that does not happen."""
+        for held in (message for message in self._client.messages_since(self.since_ns) if message.hold):
+            # The margin lets a timeout pass that is exactly as long as `recovery_timeout`.
+            timeout_ns = self._sampler.application.timeout_ns
+            left_ns = held.time_ns + timeout_ns + NS_PER_S - self._clock.now_ns()
+            await self._clock.wait_while(lambda held=held: not held.is_abandoned, timeout_ns=left_ns)  # type: ignore[misc]
+            self.trial.hung_s = 0 if held.is_abandoned else timeout_ns / NS_PER_S
+
+    async def _wait_for_trigger(self) -> None:
+        """Wait until the fault has begun or the work of the request is over. The trigger no longer waits then."""
+        client, step = self._client, self.steps[0]
+        pause_ns = self._sampler.work_pause_ns
+
+        def may_come() -> bool:
+            if self._has_begun:
+                return False
+            is_unfinished = step.is_async and client.missing_since(self.since_ns, step.work)
+            return bool(is_unfinished) or client.silence_ns() < pause_ns
+
+        await self._clock.wait_while(may_come, timeout_ns=pause_ns + 2 * client.wait_limit_ns)
+        self._schedule.withdraw(self._planned)
+
+    # A race.
+
+    async def _race(self) -> None:
+        """Hold a message of the first request while the second runs."""
+        replies: dict[int, Reply] = {}
         is_released = trio.Event()
-        self.planned.hold = is_released.wait
+        self._planned.hold = is_released.wait
 
         async def send(position: int) -> None:
-            answers[position] = await self._client.send(requests[position], replica=position)
+            replies[position] = await self._client.send(self._requests[position], replica=position)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(send, FIRST)
-            await self._clock.wait_while(lambda: not self.has_begun and FIRST not in answers)
+            await self._clock.wait_while(lambda: not self._has_begun and FIRST not in replies)
             await self._wait_for_trigger()
             held_ns = self._clock.now_ns()
-            if self.has_begun:
+            if self._has_begun:
                 nursery.start_soon(send, SECOND)
-                await self._wait_for_second(answers, held_ns)
+                await self._wait_for_second(replies, held_ns)
+            during_hold = self._client.activity_since(held_ns)
+            has_overlapped = SECOND in replies or any(each.connection and each.is_delivered for each in during_hold)
             released_ns = self._clock.now_ns()
             is_released.set()
-            self._schedule.end_hold(self.planned)
+            self._schedule.end_hold(self._planned)
         await self._clock.wait_while(self._schedule.is_busy)
-        self._outcome.answers = [answers[position] for position in sorted(answers)]
-        return _messages_of_second(answers.get(SECOND), self._client.activity_since(held_ns), released_ns)
+        self.replies = [replies[position] for position in sorted(replies)]
 
-    async def _wait_for_second(self, answers: dict[int, Answer], since_ns: int) -> None:
+        later = self._client.activity_since(released_ns)
+        # Behind a held answer, the second request's read may have waited for the connection, and got it next.
+        is_answer_held = any(each.hold and each.is_answer for each in self._client.messages_since(self.since_ns))
+        has_overlapped |= is_answer_held and any(each.reads and not each.writes for each in later[:1])
+        if self._has_begun and not has_overlapped:
+            self.trial.missed = "the second request waited inside the program until the first went on"
+            self.trial.is_serialized = True
+        if SECOND in replies and replies[SECOND].row.time > released_ns:
+            # A pool may give the second request's connections to the first, but only after they are free again.
+            connections = {message.connection for message in during_hold if message.connection}
+            client = replies[SECOND].row.client
+            during_hold += [each for each in later if each.connection in connections or each.dest == client]
+        self.trial.second_messages = [message.id for message in during_hold[:MAX_RECORDED_MESSAGES]]
+
+    async def _wait_for_second(self, replies: dict[int, Reply], since_ns: int) -> None:
         """Wait until the second request of a race has ended, or seems to wait for the first."""
         client = self._client
-        has_to_wait_for_work = FIRST in answers  # Then a worker is held, and another one should get the second's job.
+        has_to_wait_for_work = FIRST in replies  # Then a worker is held, and another one should get the second's job.
 
         def may_still_run() -> bool:
             silence_ns = min(client.silence_ns(), self._clock.now_ns() - since_ns)
             last = client.last_activity
+            if last and last.time_ns > since_ns and last.connection and not last.is_delivered:
+                return silence_ns < LOCK_WAIT_NS  # It is behind the held message, on the same connection.
             if last and last.time_ns > since_ns and not last.is_answer and client.is_server(client.kind_of(last).dest):
                 # A server has been asked and has not answered. It may wait for a lock that the first request has.
                 return silence_ns < LOCK_WAIT_NS
-            if SECOND in answers:
-                return has_to_wait_for_work and silence_ns < self._sampler.quiet_ns(self._target)
+            if SECOND in replies:
+                return has_to_wait_for_work and silence_ns < self._sampler.work_pause_ns
             return silence_ns < client.wait_limit_ns // 2  # It computes, or waits for a lock inside the program.
 
         await self._clock.wait_while(may_still_run, timeout_ns=client.wait_limit_ns)
 
-    async def _wait_for_trigger(self) -> None:
-        """Wait until the fault has begun or the work of the request is over. The trigger no longer waits then."""
-        client = self._client
-        patience_ns = self._sampler.patience_ns
 
-        def may_come() -> bool:
-            if self.has_begun:
-                return False
-            is_unfinished = self._target.is_async and client.missing_since(self._outcome.since_ns, self._target.work)
-            return bool(is_unfinished) or client.silence_ns() < patience_ns
-
-        await self._clock.wait_while(may_come, timeout_ns=patience_ns + 2 * client.wait_limit_ns)
-        self._schedule.withdraw(self.planned)
-
-
-def _messages_of_second(
-    answer: Answer | None, since_hold: list[LabelledMessage], released_ns: int
-) -> list[LabelledMessage]:
-    """Return the messages during the hold and, if the second request has outlasted that, those on its connections."""
-    during_hold = [message for message in since_hold if message.time_ns < released_ns]
-    if answer is None or answer.row.time <= released_ns:
-        return during_hold
-    # A pool may give the second request's connections to the first, but only after they are free again.
-    connections = {message.connection for message in during_hold if message.connection}
-    later = [each for each in since_hold if each.connection in connections or each.dest == answer.row.client]
-    return list(dict.fromkeys(during_hold + later))
+def _written_after_fault(activity: list[LabelledMessage]) -> list[str]:
+    hit = next((position for position, message in enumerate(activity) if message.faults), len(activity))
+    return sorted({table for message in activity[hit + 1 :] for table in message.writes})

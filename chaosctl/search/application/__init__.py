@@ -1,132 +1,115 @@
-"""Explore an application: one run with all trials, then one on new servers that repeats those that went wrong.
+"""Explores an application in three steps, of which only the middle one touches a running program.
 
-The steps are, in this order:
-
-- `sites.py` finds the messages that a request always causes.
-- `candidates.py` and `trial_plan.py` list the trials that are worth running at those messages.
-- `search.py` runs those trials, and notes what they leave untested. A trial that goes wrong is a *suspect*.
-- `causes.py` groups the suspects, and `confirmation.py` repeats each group on new servers.
-- `findings.py` turns a group into a *finding*, unless it is accepted, or its missing work has only come late.
-
-This module joins the steps and decides the verdict.
-A pass needs more than the lack of findings: there must also be no *gap*, which is something that should have been
-tested and was not, such as a trial for which no time was left.
+plan    the warm-up -> a list of trials               `plan.py`
+run     instances take trials, and record them        `search.py`, `instances.py`, `runner/trials/`
+judge   the recordings -> findings and a verdict      `analysis/trials/`
 """
 
-import time
+import os
+from collections.abc import Collection, Sequence
+from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Literal
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic, UnreadTraffic
-from chaosctl.analysis.history.events import events_of, last_event_ns
-from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, ApplicationExploration
-from chaosctl.analysis.history.files.folder import VERDICT_FILE, write_json
-from chaosctl.analysis.history.trials import trials_of
-from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
-from chaosctl.analysis.verdict.decide import exit_code_for
-from chaosctl.analysis.verdict.result import CheckResult, Verdict
-from chaosctl.runner.result import RunResult
-from chaosctl.runner.run import run_on_processes
-from chaosctl.search.application.confirmation import ApplicationFile
-from chaosctl.search.application.findings import Examination, unexplained_checks
-from chaosctl.search.application.search import FaultSearch, Progress
+from chaosctl.analysis.history.files.exploration import (
+    EXPLORATION_FILE,
+    SEARCH_FILE,
+    ApplicationExploration,
+    Finding,
+    PlannedTrial,
+    Search,
+)
+from chaosctl.analysis.history.files.folder import VERDICT_FILE, safe_join, write_json, write_text
+from chaosctl.analysis.history.files.stored_run import read_results, read_run
+from chaosctl.analysis.trials.exploration import judge_exploration
+from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.experiment.model import ExpectTable, Experiment
+from chaosctl.experiment.trial_file import trial_file
+from chaosctl.search.application.instances import Cluster, job_for
+from chaosctl.search.application.search import TRIES, Progress, Searcher
 from chaosctl.search.explore import ExploreOptions
-from chaosctl.support.errors import ExitCode
-from chaosctl.support.units import NS_PER_S
-
-GAPS_LEFT_TO_SEARCH = ("not-started/", "no-effect/", BUSY_MACHINE)
-"""Prefixes of gaps that any other run would report. Here `FaultSearch.gaps` decides which missed trials matter."""
+from chaosctl.support import masking
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import ExitCode, RunError, require_linux
+from chaosctl.support.text import safe_name
 
 
 def explore_application(
-    application: ApplicationFile, options: ExploreOptions, results_folder: Path, progress: Progress
+    file: Path,
+    overrides: Sequence[str],
+    experiment: Experiment,
+    options: ExploreOptions,
+    results: Path,
+    progress: Progress,
 ) -> ApplicationExploration:
-    """Explore, and save the result. Raises RunError if the application fails without faults."""
-    started_s = time.monotonic()
-    plan = application.plan_without_faults()
-    search = FaultSearch(plan, options, progress)
-    progress.say("Starting the application, and watching it without faults.")
-    run = run_on_processes(plan, results_folder, search=search.run)
+    """Explore the `experiment` of a file with these overrides, and save the result below `results`.
 
-    examination = Examination(application, run, progress)
-    suspects = application.suspects(list(search.trials), trials_of(run.recording))
-    examination.examine(suspects)
+    Raises BadInput, or RunError if the application fails without faults.
+    """
+    job = job_for(file, list(overrides), task="trials", name=experiment.name, results=str(results))
+    with ExitStack() as stack:
+        cluster = stack.enter_context(closing(Cluster(options.dask))) if options.dask else None
+        if cluster:
+            cluster.require_files(job)
+        else:
+            require_linux()
+        searcher = Searcher(job, experiment, options, progress, cluster)
+        searcher.run()
+    search, folder = searcher.record, searcher.folder
+    if folder is None or not search.runs:
+        raise KeyboardInterrupt if search.is_interrupted else RunError("no instance has returned its recording.")
 
-    checks = unexplained_checks(run.verdict.checks, suspects)
-    gaps = [
-        *(event.why for event in events_of(run.recording, UnlabelledTraffic)),
-        *search.gaps(),
-        *(gap.text for gap in coverage_gaps(run.recording) if not gap.cause.startswith(GAPS_LEFT_TO_SEARCH)),
-    ]
-    tried = sum(not trial.missed for trial in search.trials.values())
-    verdict, why = _decide_verdict(examination, checks, gaps, tried)
-    expected = application.experiment.expect.verdict
-    exit_code = exit_code_for(Verdict(verdict), Verdict(expected))
-    first_finding_ns = search.first_suspect_ns if examination.findings else None
-    exploration = ApplicationExploration(
-        experiment=application.experiment.name,
-        folder=str(run.folder),
-        verdict=verdict,
-        expected=expected,
-        exit_code=int(ExitCode.INTERRUPTED if examination.is_interrupted else exit_code),
-        why=f"Interrupted. {why}" if examination.is_interrupted else why,
-        is_interrupted=examination.is_interrupted,
-        requests=len({candidate.request for candidate in search.candidates}),
-        planned=len(search.candidates),
-        tried=tried,
-        findings=examination.findings,
-        accepted=list(examination.describe_accepted()),
-        remarks=[*examination.describe_late_work(), *search.remarks()],
-        gaps=gaps,
-        not_tested=[
-            *search.notes,
-            *(event.why for event in events_of(run.recording, UnreadTraffic)),
-            *(event.why for event in events_of(run.recording, CallRefused)),
-            "Two faults in one request, faults during a recovery, and load.",
-        ],
-        first_finding_s=first_finding_ns / NS_PER_S if first_finding_ns else None,
-        search_s=last_event_ns(run.recording) / NS_PER_S,
-        wall_s=time.monotonic() - started_s,
-    )
-    _save(exploration, run)
+    search.file = os.path.relpath(file.parent.resolve() / file.name, folder.resolve())
+    search.expect_overrides = masking.mask([each for each in overrides if each.startswith("expect.")])
+    write_json(folder / SEARCH_FILE, search)
+    exploration = check_exploration(folder, search, experiment.expect)
+    for finding in exploration.findings:
+        if trial := searcher.confirmed.get(finding.faults[0]):
+            test = _test_path(finding, folder, taken=search.tests.values())
+            _write_test(test, finding, trial, file, overrides, experiment.name)
+            search.tests[trial.name] = finding.file = str(test)
+    write_json(folder / SEARCH_FILE, search)
+    save_exploration(exploration)
     return exploration
 
 
-def _decide_verdict(
-    examination: Examination, checks: list[CheckResult], gaps: list[str], tried: int
-) -> tuple[Literal["pass", "fail", "unknown"], str]:
-    """Return the worst verdict with its reason. A gap prevents a pass."""
-    findings = examination.findings
-    if findings and findings[0].verdict == "fail":
-        more = f" There are {len(findings)} findings." if len(findings) > 1 else ""
-        return "fail", findings[0].title + more
-    if failed := [check.why for check in checks if check.result is Verdict.FAIL]:
-        return "fail", failed[0]
-
-    doubts = [f"{finding.title} {finding.details[-1]}" for finding in findings]
-    doubts += gaps + [check.why for check in checks if check.result is Verdict.UNKNOWN]
-    if doubts:
-        return "unknown", doubts[0]
-    counts = {"an accepted finding": examination.accepted.total(), "late work": len(examination.late_work)}
-    exceptions = " and ".join(f"{count} with {what}" for what, count in counts.items() if count)
-    exception = f", except {exceptions}" if exceptions else ""
-    return "pass", f"All {count_text(tried, 'trial')} ended in a way that is possible without a fault{exception}."
+def check_exploration(folder: Path, search: Search, expect: ExpectTable) -> ApplicationExploration:
+    """Judge the recorded runs of a search. Raises BadInput if one is damaged."""
+    if not search.runs:
+        raise RunError(f"{folder / SEARCH_FILE}: names no run.")
+    return judge_exploration(search, [read_run(safe_join(folder, *run.path)) for run in search.runs], expect)
 
 
-def _save(exploration: ApplicationExploration, run: RunResult) -> None:
-    """Write explore.json. The run gets the same verdict, so that no other report shows a better one."""
-    verdict = replace(
-        run.verdict,
-        verdict=exploration.verdict,
-        expected=exploration.expected,
-        as_expected=exploration.exit_code == ExitCode.PASSED,
-        exit_code=exploration.exit_code,
-        why=exploration.why,
-        reasons=exploration.gaps,
-    )
+def save_exploration(exploration: ApplicationExploration) -> None:
+    """Write explore.json. The first run gets the same verdict, so that no other report shows a better one."""
     folder = Path(exploration.folder)
-    write_json(folder / VERDICT_FILE, verdict)
     write_json(folder / EXPLORATION_FILE, exploration)
+    verdict, _metrics = read_results(folder)
+    if verdict:
+        verdict.verdict, verdict.expected = Verdict(exploration.verdict), Verdict(exploration.expected)
+        is_expected = exploration.exit_code == ExitCode.PASSED
+        verdict = replace(verdict, as_expected=is_expected, exit_code=exploration.exit_code, why=exploration.why)
+        write_json(folder / VERDICT_FILE, replace(verdict, reasons=exploration.gaps))
+
+
+def _test_path(finding: Finding, folder: Path, taken: Collection[str]) -> Path:
+    stem = safe_name(finding.cause.lower().replace("*", "")[:100]).strip("-")
+    paths = (safe_join(folder.parent, "explore", f"{stem}{f'-{n}' if n > 1 else ''}.toml") for n in range(1, 1000))
+    return next(path for path in paths if str(path) not in taken)
+
+
+def _write_test(
+    test: Path, finding: Finding, trial: PlannedTrial, file: Path, overrides: Sequence[str], name: str
+) -> None:
+    """Write the regression test of a finding, for the application `name` in `file`."""
+    with converting_errors(folder=test.parent):
+        test.parent.mkdir(exist_ok=True)
+    text = trial_file(
+        f"{name}-{test.stem}",
+        os.path.relpath(file.parent.resolve() / file.name, test.parent.resolve()),
+        masking.mask(list(overrides)),
+        trial.fault | {"count": TRIES},
+        description=f"Regression test for: {finding.title}",
+    )
+    write_text(test, text)

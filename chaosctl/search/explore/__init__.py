@@ -65,6 +65,10 @@ class ExploreOptions:
     """For an application: whether every message gets faults, and not only one of each group."""
     only: tuple[str, ...] = ()
     """For an application: only requests whose name contains one of these texts get trials."""
+    workers: int | None = None
+    """For an application: the number of its instances. Default: as many as this machine has room for."""
+    dask: str | None = None
+    """For an application: the scheduler of the cluster that runs them."""
 
 
 @dataclass

@@ -12,7 +12,7 @@ from contextlib import closing
 from itertools import islice
 from pathlib import Path
 from threading import Lock
-from typing import Generic
+from typing import Any, Generic
 
 from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.search.pool.local import JobFailure, JobT, ResultT
@@ -56,17 +56,8 @@ class _Cluster(Generic[JobT, ResultT]):
     """A connection to the scheduler, with the jobs that it has not finished."""
 
     def __init__(self, work: Callable[[JobT], ResultT], address: str, seconds: float | None) -> None:
-        try:
-            from distributed import Client, as_completed  # noqa: PLC0415 - an optional dependency.
-        except ImportError:
-            raise BadInput("--dask: needs Dask: pip install distributed") from None
-        try:
-            self._client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
-        except (OSError, ValueError) as error:
-            raise BadInput(f"--dask {address}: no scheduler answers: {error}") from error
-        if problem := self._problem_with_workers():
-            self.close()
-            raise BadInput(f"--dask {address}: {problem}")
+        self._client = connect(address)
+        from distributed import as_completed  # noqa: PLC0415 - an optional dependency.
 
         self._work = work
         self._futures = as_completed(loop=self._client.loop, timeout=seconds)
@@ -98,17 +89,33 @@ class _Cluster(Generic[JobT, ResultT]):
     def close(self) -> None:
         self._client.close()
 
-    def _problem_with_workers(self) -> str | None:
-        """Return why the workers cannot run our jobs, or None if they can."""
-        try:
-            self._client.wait_for_workers(1, timeout=WORKER_TIMEOUT_S)
-        except TimeoutError:
-            return "the scheduler has no workers. Start some with `dask worker`."
-        # A worker without chaosctl returns an exception in place of the digest, which differs too.
-        for worker, digest in self._client.run(source_digest, on_error="return").items():
-            if digest != source_digest():
-                return f"{worker} lacks this version of chaosctl. Install the same one."
-        return None
+
+def connect(address: str) -> Any:
+    """Return a `distributed.Client` whose workers can run our jobs. Raises BadInput."""
+    try:
+        from distributed import Client  # noqa: PLC0415 - an optional dependency.
+    except ImportError:
+        raise BadInput("--dask: needs Dask: pip install distributed") from None
+    try:
+        client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
+    except (OSError, ValueError) as error:
+        raise BadInput(f"--dask {address}: no scheduler answers: {error}") from error
+    if problem := _problem_with_workers(client):
+        client.close()
+        raise BadInput(f"--dask {address}: {problem}")
+    return client
+
+
+def _problem_with_workers(client: Any) -> str | None:
+    try:
+        client.wait_for_workers(1, timeout=WORKER_TIMEOUT_S)
+    except TimeoutError:
+        return "the scheduler has no workers. Start some with `dask worker`."
+    # A worker without chaosctl returns an exception in place of the digest, which differs too.
+    for worker, digest in client.run(source_digest, on_error="return").items():
+        if digest != source_digest():
+            return f"{worker} lacks this version of chaosctl. Install the same one."
+    return None
 
 
 def _run_exclusively(work: Callable[[JobT], ResultT], job: JobT, files: dict[Path, bytes]) -> ResultT:

@@ -45,7 +45,7 @@ from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.tcp_table import has_listener
 from chaosctl.services.servers.queries import QueryRequest
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, Refused
-from chaosctl.support.errors import SERVICE_EXIT_PREFIX
+from chaosctl.support.errors import NOT_READY, SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
 
 POLL_S = 0.02
@@ -121,7 +121,7 @@ def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, t
     """Repeat a step of the start, which returns its error. Exit at the deadline, after `timeout_s` in all."""
     while error := attempt():
         if time.monotonic() > deadline:
-            exit_adapter(f"the service was not ready after {timeout_s:g} s: {error}")
+            exit_adapter(f"{NOT_READY} {timeout_s:g} s: {error}")
         time.sleep(POLL_S)
 
 

@@ -105,5 +105,8 @@ class LabelledConnection(Protocol):
     def delivered(self, message: LabelledMessage) -> None:
         """Note that the receiver has got a message."""
 
+    def client_left(self) -> None:
+        """Note that the client has closed or reset the connection."""
+
     def close(self) -> None:
         """Note that the connection has ended, so the messages that were not delivered are lost."""

@@ -144,6 +144,8 @@ class Pipe:
                     return
                 await self._transmit_data(part.data, part.messages, part.delay_ns)
 
+        if self._from_client and self._labelled_connection is not None:
+            self._labelled_connection.client_left()
         if not self._sender.was_reset:
             await self._transmit(_Flag.FIN)
         # After a close, the sender may still read, or it may be gone. We learn that it is gone when the other direction

@@ -207,6 +207,15 @@ class PostgreSql(SqlSystem):
             self._local_readers[client] = psycopg.connect(_conninfo(self.node.listen(PORT)))
         return client
 
+    def connect_to_database(self, name: str) -> "Connection":
+        import psycopg  # noqa: PLC0415 - an optional dependency.
+
+        if login := self.node.login:
+            return psycopg.connect(
+                _conninfo(self.node.listen(PORT)), user=login.user, password=login.password, dbname=name
+            )
+        return psycopg.connect(self._primary_conninfo(), dbname=name)
+
     def txn(self, client: "Connection", micro_operations: list[MicroOperation]) -> list[MicroOperation]:
         """Run a transaction. With `reads = "every-node"`, a read-only one runs on the local server."""
         is_read_only = all(kind == "r" for kind, _key, _value in micro_operations)

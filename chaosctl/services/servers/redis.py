@@ -4,17 +4,23 @@ By default Redis only takes occasional snapshots, so a crash loses acknowledged 
 writes before it answers, and syncs every second or every time (Redis manual, "Redis persistence").
 """
 
+import json
 import re
-from collections import Counter
+import zlib
+from collections import Counter, defaultdict
 from collections.abc import Callable
+from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
+from uuid import uuid4
 
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.pattern import BrokerSync
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.servers.queries import BacklogQuery, RedisQuery
+from chaosctl.services.servers.queries import BacklogQuery, RedisQuery, TablesQuery
 from chaosctl.services.servers.system import System, SystemOptions
+from chaosctl.services.servers.tables import PART_COUNT, Row, TableRows, TablesReading
 from chaosctl.services.traffic.labels import mask_name
 
 if TYPE_CHECKING:
@@ -55,6 +61,28 @@ return sizes
 """
 """A stream keeps its entries, so it counts only those that a group has not acknowledged (`pending` and `lag`)."""
 
+MAX_KEYS = 20_000
+
+DIGESTS_IN_LUA = """
+redis.call('SELECT', ARGV[1])
+local digests = {}
+for _, key in ipairs(redis.call('KEYS', '*')) do
+    local expires = redis.call('PTTL', key) > 0 and 'e' or ''
+    table.insert(digests, {key, redis.sha1hex(redis.call('DUMP', key) or '') .. expires})
+end
+return digests
+"""
+
+VALUE_IN_LUA = """
+redis.call('SELECT', ARGV[1])
+local key, kind = KEYS[1], redis.call('TYPE', KEYS[1]).ok
+local commands = {
+    string = {'GETRANGE', key, 0, 32000}, hash = {'HGETALL', key}, set = {'SMEMBERS', key},
+    list = {'LRANGE', key, 0, -1}, zset = {'ZRANGE', key, 0, -1, 'WITHSCORES'}, stream = {'XLEN', key}}
+return commands[kind] and {redis.call('PTTL', key) > 0 and 1 or 0, kind, redis.call(unpack(commands[kind]))} or {}
+"""
+"""Returns whether a key expires, its type and its content."""
+
 
 class RedisOptions(SystemOptions, frozen=True):
     """The persistence policy."""
@@ -69,7 +97,7 @@ class Redis(System):
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
     drivers: ClassVar[dict[str, str]] = {"redis": "redis"}
     ports = (PORT,)
-    queries = ("redis", "backlog")
+    queries = ("redis", "backlog", "tables")
     is_cluster = False
     Options = RedisOptions
     options: RedisOptions
@@ -102,14 +130,67 @@ class Redis(System):
     def is_ready(self, client: "Connection") -> bool:
         return bool(self.query(client, RedisQuery(["DBSIZE"])))  # Fails while Redis loads its data.
 
-    def query(self, client: "Connection", query: RedisQuery | BacklogQuery) -> list[object]:
+    def query(self, client: "Connection", query: RedisQuery | BacklogQuery | TablesQuery) -> list[object]:
         def execute(*words: str) -> object:
             client.send_command(*words)
             return client.read_response()
 
         if isinstance(query, BacklogQuery):
             return [_collection_sizes(execute)]
-        return query.run(execute)
+        return [self._key_reader.read(execute, query.after)] if isinstance(query, TablesQuery) else query.run(execute)
+
+    @cached_property
+    def _key_reader(self) -> "_KeyReader":
+        return _KeyReader()
+
+
+class _KeyReader:
+    """Reads all keys as the rows of one table, and returns the parts that have changed (`tables.py`)."""
+
+    def __init__(self) -> None:
+        self._token = ""
+        self._digests: dict[tuple[str, bytes], bytes] = {}  # By database and key.
+        self._parts: defaultdict[int, dict[str, Row]] = defaultdict(dict)
+
+    def read(self, execute: Callable[..., Any], after: str) -> TablesReading:
+        reading = TablesReading(uuid4().hex, is_whole=not after or after != self._token, tables={}, too_large=[])
+        self._token = ""  # If this reading fails halfway, the next one is whole.
+        if reading.is_whole:
+            self._digests.clear()
+            self._parts.clear()
+        digests: dict[tuple[str, bytes], bytes] = {}
+        for database, count in re.findall(r"db([0-9]+):keys=([0-9]+)", str(execute("INFO", "keyspace"))):
+            if int(count) > MAX_KEYS:
+                reading.too_large.append(f"database {database} of Redis")
+            else:
+                digests |= {(database, key): digest for key, digest in execute("EVAL", DIGESTS_IN_LUA, "0", database)}
+
+        changed = set()
+        for database, key in {place for place, _digest in digests.items() ^ self._digests.items()}:
+            part, name = zlib.crc32(key) % PART_COUNT, f"{database} {key!r}"
+            changed.add(part)
+            self._parts[part].pop(name, None)
+            if found := execute("EVAL", VALUE_IN_LUA, "1", key, database):
+                self._parts[part][name] = [key.decode(errors="replace"), bool(found[0]), _redis_value(*found[1:])]
+        parts = {part: sorted(self._parts[part].items()) for part in changed}
+        reading.tables["keys"] = TableRows(["key", "expires", "value"], parts)
+        self._digests, self._token = digests, reading.token
+        return reading
+
+
+def _redis_value(kind: bytes, content: Any) -> object:
+    """Return the content of a key as a value of JSON."""
+    if isinstance(content, bytes):
+        text = content.decode(errors="replace")
+        with suppress(ValueError):
+            return float(json.loads(text)) if len(text) < 20 and text.lstrip("-")[:1].isdecimal() else text
+        return text
+    if not isinstance(content, list):
+        return content
+    if kind in (b"hash", b"zset"):
+        pairs = zip(content[::2], content[1::2], strict=True)
+        return {name.decode(errors="replace"): _redis_value(b"", value) for name, value in pairs}
+    return [_redis_value(b"", each) for each in content]
 
 
 def _collection_sizes(execute: Callable[..., Any]) -> Counter[str]:

@@ -76,7 +76,11 @@ class SqlSystem(System):
 
     @cached_property
     def _table_reader(self) -> TableReader:
-        return TableReader(self.scanner)
+        return TableReader(self.scanner, self.connect_to_database)
+
+    def connect_to_database(self, name: str) -> DbConnection:
+        """Return a connection to another database of this server, if its `scanner` needs that."""
+        raise NotImplementedError
 
     def _write_object(self, cursor: Cursor, kind: WriteKind, key: int, value: int) -> None:
         """Append to a list, which is stored as ",1,2", or overwrite a register, which is stored as "2"."""

@@ -1,18 +1,18 @@
-"""Reads the rows of a SQL database that have changed since the last reading, without changing the database.
+"""Reads the rows of a SQL server that have changed since the last reading, without changing anything.
 
 The runner compares the tables again and again, and they may be large. So the server sorts the rows of each table
 into *parts*, and computes a fingerprint of each part. Only the rows of the parts with a new fingerprint are fetched.
 
 The runner keeps the rows, because a crash of the server also ends its adapter. A new adapter reads everything again.
 
-A *cell* is a value as the comparison needs it: NULL, a number, or a word such as "paid". Any other value, such as a
-name or a password, is replaced by a digest. So little of the data can reach a report.
+Every database of the server is read. Tables outside the usual one are named `database.table`.
 """
 
 from __future__ import annotations
 
-import re
 import zlib
+from collections.abc import Callable
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, NamedTuple, Protocol
@@ -25,14 +25,11 @@ PART_COUNT = 512
 MAX_ROWS = 1_000_000
 """A table with more rows is left out. Each reading scans it, and the runner would keep all of it in memory."""
 
-DIGEST_MARK = "#"
-TIME = f"{DIGEST_MARK}time"
-"""The cell of every date and time. Whether a time changes depends on the moment, so only its presence counts."""
+MAX_CELL_CHARS = 32_000
+"""A longer value is replaced by a checksum."""
 
-_WORD = re.compile(r"[A-Za-z][A-Za-z_ -]{0,23}")
-
-Cell = float | str | None
-Row = list[Cell]
+Row = list[Any]
+"""Values of JSON."""
 
 
 class TableRows(msgspec.Struct):
@@ -55,30 +52,55 @@ class TablesReading(msgspec.Struct):
 
 
 class TableReader:
-    """Reads one database, through any connection of Python's DB-API."""
+    """Reads one server. `connect` opens a connection of Python's DB-API to one of its other databases."""
 
-    def __init__(self, scanner_class: type[Scanner]) -> None:
+    def __init__(self, scanner_class: type[Scanner], connect: Callable[[str], Any]) -> None:
         self._scanner_class = scanner_class
-        self._scanner = scanner_class()
+        self._connect = connect
         self._token = ""  # That of the last reading.
-        self._tables: list[_Table] = []
-        self._fingerprints: dict[str, Fingerprints] = {}
-        self._too_large: list[str] = []
+        self._databases: dict[str, _DatabaseReader] = {}
 
     def read(self, connection: Any, after: str) -> TablesReading:
         """Return what has changed since the reading with the token `after`, or everything if that was not the last."""
-        is_whole = not after or after != self._token
+        reading = TablesReading(uuid4().hex, is_whole=not after or after != self._token, tables={}, too_large=[])
         self._token = ""  # If this reading fails halfway, the next one is whole.
+        if reading.is_whole:
+            self._databases = {"": _DatabaseReader(self._scanner_class())}
+        own = self._databases[""]
+        reading.tables = own.read(connection)
+        for name in own.other_databases:
+            # A connection that stayed open would keep the application from dropping or copying that database.
+            with suppress(connection.OperationalError), self._connect(name) as other:
+                tables = self._databases.setdefault(name, _DatabaseReader(self._scanner_class())).read(other)
+                reading.tables |= {f"{name}.{table}": rows for table, rows in tables.items()}
+        reading.too_large = [table for database in self._databases.values() for table in database.too_large]
+        self._token = reading.token
+        return reading
+
+
+class _DatabaseReader:
+    """Reads what one connection can see."""
+
+    def __init__(self, scanner: Scanner) -> None:
+        self.too_large: list[str] = []
+        self.other_databases: list[str] = []
+        """Those that need a connection of their own, and may have changed at the last reading."""
+        self._scanner = scanner
+        self._catalogue: object = None
+        self._tables: list[_Table] = []
+        self._fingerprints: dict[str, Fingerprints] = {}
+
+    def read(self, connection: Any) -> dict[str, TableRows]:
         with connection.cursor() as cursor:
             cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY")
-            if is_whole:
-                self._scanner = self._scanner_class()
-                self._tables = self._list_tables(cursor)
-                self._fingerprints = {}
+            cursor.execute(self._scanner.catalogue_sql)
+            if (catalogue := cursor.fetchall()) != self._catalogue:  # A table or a column has appeared.
+                self._catalogue = catalogue
+                self._tables = [table for table in self._list_tables(cursor) if table.name not in self.too_large]
             changed = self._read_changes(cursor)
+            self.other_databases = self._scanner.other_databases(cursor)
         connection.commit()
-        self._token = uuid4().hex
-        return TablesReading(self._token, is_whole, changed, self._too_large)
+        return changed
 
     def _read_changes(self, cursor: Any) -> dict[str, TableRows]:
         changed = {}
@@ -88,7 +110,7 @@ class TableReader:
             self._fingerprints[table.name] = new
             if old is None and sum(part.row_count for part in new.values()) > MAX_ROWS:
                 self._tables.remove(table)
-                self._too_large.append(table.name)
+                self.too_large.append(table.name)
             elif old != new:
                 changed[table.name] = self._fetch(cursor, table, old or {}, new)
         return changed
@@ -140,18 +162,19 @@ Fingerprints = dict[int, _Fingerprint]
 """Those of one table, by part."""
 
 
-def _cell(value: object) -> Cell:
-    if value is None:
-        return None
-    if isinstance(value, bool):
-        return str(value).lower()
-    if isinstance(value, int | float | Decimal) and abs(float(value)) < 2**53:  # That excludes NaN too.
+def _cell(value: object) -> object:
+    if value is None or isinstance(value, bool):
+        return value
+    if isinstance(value, int | float | Decimal) and abs(float(value)) < 2**64:  # That excludes NaN too.
         return float(value)
     if isinstance(value, date | time):
-        return TIME
-    if isinstance(value, str) and _WORD.fullmatch(value):
-        return value
-    return f"{DIGEST_MARK}{zlib.crc32(repr(value).encode(errors='replace')):x}"
+        return "2000-01-01T00:00"  # Whether a time changes depends on the moment, so only its presence counts.
+    if isinstance(value, list):
+        return list(map(_cell, value))
+    text = value.hex() if isinstance(value, bytes) else str(value)
+    if len(text) > MAX_CELL_CHARS:
+        return f"{zlib.crc32(text.encode(errors='replace')):x}"
+    return value if isinstance(value, dict) else text
 
 
 # The SQL for each kind of server.
@@ -176,6 +199,12 @@ class Scanner(Protocol):
     columns_sql: str
     """Lists the name of each table, its quoted name, each column, and whether that is in the primary key."""
 
+    catalogue_sql: str
+    """Returns something else as soon as there is a new table."""
+
+    def other_databases(self, cursor: Any) -> list[str]:
+        """Return those that this connection cannot see, if they may have changed before the last `touched`."""
+
     def part_sql(self, table: _Table) -> str:
         """Return the expression for the number of a row's part."""
 
@@ -198,7 +227,20 @@ class PostgreSqlScanner:
             AND nspname !~ '^(pg_|information_schema$)'
             AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
         ORDER BY c.oid, attnum"""
+    catalogue_sql = (
+        "SELECT count(*), max(oid), sum(relnatts) FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't'"
+    )
     _last_snapshot: str | None = None
+    _is_touched = True
+
+    def other_databases(self, cursor: Any) -> list[str]:
+        if not self._is_touched:
+            return []
+        cursor.execute(
+            "SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate "
+            "AND datname NOT IN (current_database(), 'postgres') AND has_database_privilege(oid, 'CONNECT')"
+        )
+        return [name for (name,) in cursor.fetchall()]
 
     def part_sql(self, table: _Table) -> str:  # noqa: ARG002 - the same for all.
         return f"hashtid(ctid) & {PART_COUNT - 1}"
@@ -208,25 +250,31 @@ class PostgreSqlScanner:
         return "hashtid(ctid)::bigint + hashint4(age(xmin) - (SELECT age('3'::xid)))"
 
     def touched(self, cursor: Any, tables: list[_Table]) -> list[_Table]:
-        """Return no table if no transaction has ended since."""
+        """Return no table if no transaction has ended since, in any database."""
         cursor.execute("SELECT txid_current_snapshot()::text")
         (snapshot,) = cursor.fetchone()
-        previous, self._last_snapshot = self._last_snapshot, snapshot
-        return [] if snapshot == previous else tables
+        self._is_touched, self._last_snapshot = snapshot != self._last_snapshot, snapshot
+        return tables if self._is_touched else []
 
 
 class MariaDbScanner:
     """Rows have no version, so the fingerprint is a checksum of all their values."""
 
-    columns_sql = """
-        SELECT table_name, CONCAT('`', REPLACE(table_name, '`', '``'), '`'), column_name, column_key = 'PRI'
+    _NAME = "IF(table_schema <=> DATABASE(), table_name, CONCAT(table_schema, '.', table_name))"
+    _IS_USERS = "table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')"
+    _TABLES = f"information_schema.tables WHERE {_IS_USERS} AND table_type = 'BASE TABLE'"
+    columns_sql = f"""
+        SELECT {_NAME}, CONCAT('`', REPLACE(table_schema, '`', '``'), '`.`', REPLACE(table_name, '`', '``'), '`'),
+            column_name, column_key = 'PRI'
         FROM information_schema.columns
-        WHERE table_schema = DATABASE() AND table_name IN (
-            SELECT table_name FROM information_schema.tables
-            WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE')
-        ORDER BY table_name, ordinal_position"""
+        WHERE {_IS_USERS} AND (table_schema, table_name) IN (SELECT table_schema, table_name FROM {_TABLES})
+        ORDER BY table_schema, table_name, ordinal_position"""  # noqa: S608 - only constants.
+    catalogue_sql = f"SELECT count(*), max(create_time) FROM {_TABLES}"  # noqa: S608
     _last_asked: datetime | None = None
     """On the server's clock."""
+
+    def other_databases(self, cursor: Any) -> list[str]:  # noqa: ARG002 - one connection sees all.
+        return []
 
     def part_sql(self, table: _Table) -> str:
         key = [table.columns[position] for position in table.key]
@@ -238,9 +286,7 @@ class MariaDbScanner:
     def touched(self, cursor: Any, tables: list[_Table]) -> list[_Table]:
         """Ask when each table was last written."""
         cursor.execute("/*!80003 SET SESSION information_schema_stats_expiry = 0 */ ")  # MySQL would cache the times.
-        cursor.execute(
-            "SELECT table_name, update_time, NOW() FROM information_schema.tables WHERE table_schema = DATABASE()"
-        )
+        cursor.execute(f"SELECT {self._NAME}, update_time, NOW() FROM {self._TABLES}")  # noqa: S608
         rows = cursor.fetchall()
         previous = self._last_asked
         self._last_asked = next((now for _name, _written, now in rows), None)

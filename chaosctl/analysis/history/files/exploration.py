@@ -1,11 +1,13 @@
-"""explore.json, the result of `explore` for an application. Times are in seconds.
+"""The two files that `explore` adds to the first run of an application. Times are in seconds.
 
-All trials are part of one run, and the file is in that run's folder. Trials that go wrong in the same way form one
-`Finding`. The search then repeats such a trial alone, to see whether it goes wrong again.
+    search.json     what was planned, and which runs took part
+    explore.json    the verdict, which follows from search.json and those runs (`trials/exploration.py`)
+
+Each *instance* of the application is a run of its own. The folders of the others are inside that of the first.
 """
 
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 import msgspec
 
@@ -13,7 +15,57 @@ from chaosctl.analysis.history.files.folder import read_json, safe_join, validat
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.request_flow import RequestFlow, trial_flow
 
+SEARCH_FILE = "search.json"
 EXPLORATION_FILE = "explore.json"
+
+
+class PlannedTrial(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """An entry of the plan."""
+
+    name: str
+    fault: dict[str, Any]
+    """Its entry in `[[faults]]`."""
+    covers: str = ""
+    """The commit or the race that it tests. A pass needs one trial of each. Other trials may be missed."""
+    is_long: bool = False
+    fallback: "PlannedTrial | None" = None
+    """Takes its place if the two requests of a race share a connection."""
+
+
+class SearchRun(msgspec.Struct, kw_only=True):
+    """One instance of the application."""
+
+    path: list[str]
+    """From the folder of search.json."""
+    repeats: bool = False
+    """Whether it only repeats the trials that went wrong in the others."""
+
+
+class Search(msgspec.Struct, kw_only=True):
+    """The content of search.json."""
+
+    experiment: str
+    file: str = ""
+    """The application's file, from the folder of search.json."""
+    expect_overrides: list[str] = []
+    """The arguments of `--set` that change `[expect]`."""
+    plan: list[PlannedTrial] = []
+    runs: list[SearchRun] = []
+    why_stopped: str = ""
+    """Why trials of the plan were left, if any were."""
+    why_not_repeated: str = ""
+    is_interrupted: bool = False
+    notes: list[str] = []
+    """What the plan leaves out by design."""
+    remarks: list[str] = []
+    tests: dict[str, str] = {}
+    """The file of the regression test, by the name of its trial."""
+    workers: int = 1
+    """The largest number of instances that took trials at the same time."""
+    first_suspect_s: float | None = None
+    search_s: float = 0.0
+    """Both count from the first trial."""
+    wall_s: float = 0.0
 
 
 class Finding(msgspec.Struct, kw_only=True):
@@ -23,10 +75,15 @@ class Finding(msgspec.Struct, kw_only=True):
     verdict: Literal["fail", "unknown"]
     cause: str
     """Its key in `[expect.accept]`."""
+    requests: list[str]
     faults: list[str]
     """The fault of each of these trials. The fields below are about the first trial."""
     details: list[str]
     """Sentences on what was found, and on why it is not proven."""
+    subjects: list[str] = []
+    """The tables, stubs and effects that are wrong."""
+    rows: list[tuple[str, str, str]] = []
+    """A heading, and then each value that differs: its name, what the trial left, and what a sample leaves."""
     file: str = ""
     """The regression test, if its trial has gone wrong again on new servers."""
     run: list[str] = []
@@ -36,7 +93,17 @@ class Finding(msgspec.Struct, kw_only=True):
 
     def flow_in(self, folder: Path) -> RequestFlow:
         """Read the messages of the trial, given the folder of explore.json. Raises BadInput for a damaged run."""
-        return trial_flow(read_run(safe_join(folder, *self.run)).recording, self.trial)
+        return trial_flow(read_run(safe_join(folder, *self.run)).recording, self.trial, self.subjects)
+
+
+class TriedRequest(msgspec.Struct, kw_only=True):
+    """How many trials of one request have happened. A race of two different requests counts for both."""
+
+    name: str
+    faults: int = 0
+    races: int = 0
+    left: int = 0
+    """Those of the plan that did not run."""
 
 
 class ApplicationExploration(msgspec.Struct, kw_only=True):
@@ -50,12 +117,11 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     exit_code: int
     why: str
     is_interrupted: bool
-    requests: int
-    """The number of requests for which trials were planned."""
+    requests: list[TriedRequest]
     planned: int
     """The number of trials that were planned."""
     tried: int
-    """The number of trials that ran."""
+    """The number of trials that happened."""
     findings: list[Finding]
     accepted: list[str]
     """The findings that `[expect.accept]` has, each with its reason."""
@@ -65,12 +131,18 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     """What should have been tested and was not. Each prevents a pass."""
     not_tested: list[str]
     """What an exploration leaves out by design."""
+    not_compared: dict[str, list[str]]
+    """Tables, columns and keys, by the reason."""
+    workers: int
     first_finding_s: float | None
-    """The time until the first finding, if any. Like `search_s`, it counts from when all services were ready."""
+    """The time until the first finding, if any. Like `search_s`, it counts from the first trial."""
     search_s: float
-    """The time for all trials, and for the wait after them until the application had finished its work."""
     wall_s: float
     """The real time that the whole command took."""
+
+    def __bool__(self) -> bool:
+        """Whether it was as expected, so that `assert explore(...)` cannot hide a failure."""
+        return self.exit_code == 0
 
 
 def read_exploration(folder: Path) -> ApplicationExploration | None:
@@ -78,3 +150,10 @@ def read_exploration(folder: Path) -> ApplicationExploration | None:
     file = safe_join(folder, EXPLORATION_FILE)
     content = read_json(file)
     return None if content is None else validate_json(file, content, ApplicationExploration)
+
+
+def read_search(folder: Path) -> Search | None:
+    """Return the search in a run folder, or None for an ordinary run. Raises BadInput if it is damaged."""
+    file = safe_join(folder, SEARCH_FILE)
+    content = read_json(file)
+    return None if content is None else validate_json(file, content, Search)

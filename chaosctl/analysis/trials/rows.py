@@ -1,0 +1,160 @@
+"""Turns a row, before and after, into a `Change` that can be compared with that of another request, and stored.
+
+    {"doc": {"tags": ["b", "a"], "owner": "u7f3...", "at": 1798000000}}
+
+becomes these cells: doc.tags.length = 2, doc.tags[] = "a b", doc.owner = "<id>", doc.at = "<time>".
+
+`Redactor` then replaces texts by digests, because they may be passwords or tokens.
+"""
+
+import json
+import re
+import secrets
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from hashlib import blake2b
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.trials import Cell, Change, Store
+from chaosctl.support.masking import mask
+
+ID = "<id>"
+TIME = "<time>"
+DIGEST_MARK = "#"
+
+WORD = re.compile(r"[\w<>#]+")
+
+CALL_LABEL = "(call)"
+"""The path of the cell that has the label of a call."""
+
+YEAR_S = 366 * 86400
+MAX_DEPTH = 12
+MAX_WORDS = 200
+
+_ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
+_FIELD = re.compile(r"[A-Za-z_$@(][A-Za-z_ .)\[\]-]{0,39}\d{0,2}")
+"""Any other key of a JSON object is data, such as an ID."""
+_STATE = re.compile(r"[A-Za-z][A-Za-z_ -]{0,23}")
+
+Row = Mapping[str, object]
+
+
+@dataclass(frozen=True)
+class Flattener:
+    """Knows the IDs of the requests under test and of all requests so far, and the time in seconds since 1970."""
+
+    own_ids: Collection[str]
+    all_ids: Collection[str]
+    now_s: float
+
+    def change(self, store: Store, table: str, old: Row | None, new: Row | None) -> Change | None:
+        """Return how a row has changed, or None if only times have."""
+        before, after = self.cells(old or {}), self.cells(new or {})
+        pairs = {path: (before.get(path), after.get(path)) for path in before | after}
+        cells = {path: pair for path, pair in pairs.items() if pair[0] != pair[1] and new is not None}
+        if old is not None and new is not None and not cells:
+            return None
+        ids = {found for found in _ANY_ID.findall(repr((old, new))) if found in self.all_ids}
+        return Change(
+            store=store,
+            table=table,
+            verb="new" if old is None else "gone" if new is None else "changed",
+            cells=cells,
+            is_foreign=bool(ids) and ids.isdisjoint(self.own_ids),
+        )
+
+    def cells(self, row: Row) -> dict[str, Cell]:
+        """Return the values by path. Those of an array are sorted, because a race may change their order."""
+        leaves: defaultdict[str, list[Cell]] = defaultdict(list)
+        for column, value in row.items():
+            for path, leaf in self._leaves(column, value, depth=0):
+                leaves[path].append(leaf)
+        return {
+            path: " ".join(sorted(map(str, found))) if "[]" in path or ".*" in path else found[0]
+            for path, found in leaves.items()
+        }
+
+    def without_ids(self, text: str, symbol: str = ID) -> str:
+        return _ANY_ID.sub(lambda found: symbol if found[0] in self.all_ids else found[0], text)
+
+    def _leaves(self, path: str, value: object, depth: int) -> Iterator[tuple[str, Cell]]:
+        if isinstance(value, str) and value.startswith(("{", "[")):
+            with suppress(ValueError, RecursionError):
+                value = json.loads(value)
+        if isinstance(value, dict) and depth < MAX_DEPTH:
+            for key, inner in value.items():
+                is_field = _FIELD.fullmatch(key) and mask(key) == key
+                yield from self._leaves(f"{path}.{key if is_field else '*'}", inner, depth + 1)
+        elif isinstance(value, list) and depth < MAX_DEPTH:
+            yield f"{path}.length", float(len(value))
+            for inner in value:
+                yield from self._leaves(f"{path}[]", inner, depth + 1)
+        else:
+            yield path, self._cell(value)
+
+    def _cell(self, value: object) -> Cell:
+        if value is None:
+            return None
+        if isinstance(value, bool):
+            return str(value).lower()
+        if isinstance(value, int | float) and abs(value) < 2**64:  # That excludes NaN too.
+            is_time = any(abs(value / 1000**unit - self.now_s) < YEAR_S for unit in range(4))  # In s, ms, us or ns.
+            return TIME if is_time else float(value)
+        return _DATE.sub(TIME, self.without_ids(mask(str(value))))
+
+
+class Redactor:
+    """Replaces each word by a digest, whose key is never stored. Equal texts stay equal.
+
+    Reports need states such as "paid". So short words stay in a column that has the same such words in every sample.
+    """
+
+    def __init__(self) -> None:
+        self._key = secrets.token_bytes(16)
+        self._state_columns: set[tuple[str, str]] = set()
+
+    def learn(self, samples: Sequence[Sequence[Change]]) -> None:
+        """Find the columns with states, in the samples of one request."""
+        first, *others = map(_texts_by_column, samples)
+        self._state_columns.update(
+            column
+            for column, texts in first.items()
+            if all(map(_STATE.fullmatch, texts)) and others and all(each[column] == texts for each in others)
+        )
+
+    def redact(self, changes: Sequence[Change]) -> list[Change]:
+        return [
+            replace(
+                change,
+                cells={
+                    path: (self._cell(change.table, path, old), self._cell(change.table, path, new))
+                    for path, (old, new) in change.cells.items()
+                },
+            )
+            for change in changes
+        ]
+
+    def digest(self, text: str) -> str:
+        return DIGEST_MARK + blake2b(text.encode(errors="replace"), key=self._key, digest_size=4).hexdigest()
+
+    def _cell(self, table: str, path: str, cell: Cell) -> Cell:
+        if not isinstance(cell, str) or cell in ("true", "false") or path == CALL_LABEL:
+            return cell
+        if (table, path) in self._state_columns and _STATE.fullmatch(cell):
+            return cell
+        words = WORD.findall(cell)
+        words[MAX_WORDS:] = [" ".join(words[MAX_WORDS:])] if len(words) > MAX_WORDS else []
+        return " ".join(word if word in (ID, TIME) else self.digest(word) for word in words)
+
+
+def _texts_by_column(changes: Sequence[Change]) -> defaultdict[tuple[str, str], set[str]]:
+    texts: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+    for change in changes:
+        for path, (_old, new) in change.cells.items():
+            if isinstance(new, str) and new:
+                texts[change.table, path].add(new)
+    return texts

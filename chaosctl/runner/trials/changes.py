@@ -1,0 +1,191 @@
+"""Watches what an application changes: its rows and Redis keys, the calls to its stubs, and its declared effects.
+
+A server sends its tables in numbered *parts*, and after the first reading only those that have changed.
+"""
+
+import time
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from itertools import zip_longest
+from urllib.parse import parse_qsl
+
+import msgspec
+import trio
+
+from chaosctl.analysis.history.trials import Change
+from chaosctl.analysis.trials.rows import CALL_LABEL, Flattener, Row
+from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.trials.client import TrialClient
+from chaosctl.services.servers.queries import TablesQuery
+from chaosctl.services.servers.tables import TablesReading
+from chaosctl.services.traffic.labels import UNREAD_REQUEST, AnswerKind, mask_name
+
+MAX_READ_ATTEMPTS = 3
+"""A reading fails if a table has been dropped, as by a migration in the background. The next one lists them again."""
+
+MAX_CHANGES = 5000
+
+
+class ChangeWatcher:
+    """Finds the changes from `begin` until each `read`. It must see every labelled message."""
+
+    def __init__(self, application: Application, client: TrialClient) -> None:
+        self.error = ""
+        """Why the last reading failed, if it did."""
+        self.too_large: set[str] = set()
+        """The tables that are not read."""
+        self._application = application
+        self._client = client
+        queries = application.queries
+        self._servers = {service: _Server() for service in queries.services_that_answer("tables")}
+        self._redises = set(queries.services_that_answer("redis"))
+        self._stubs = {name for name, service in client.system.services.items() if service.stub}
+        self._stub_messages: list[LabelledMessage] = []
+        self._effects_before: dict[str, list[str]] = {}
+        self._own_ids: Collection[str] = ()
+
+    def saw_message(self, message: LabelledMessage) -> None:
+        if self._client.service_of(message.source if message.is_answer else message.dest) in self._stubs:
+            self._stub_messages.append(message)
+
+    def flattener(self) -> Flattener:
+        return Flattener(self._own_ids, self._client.ids, time.time())
+
+    def table_names(self) -> set[str]:
+        sql = [(service, server) for service, server in self._servers.items() if service not in self._redises]
+        return {self._name(service, table) for service, server in sql for table in server.columns}
+
+    async def begin(self, own_ids: Collection[str]) -> None:
+        """Watch from now on. A row that has only other IDs than these belongs to an earlier request."""
+        await self._read_servers()
+        for server in self._servers.values():
+            server.parts_before.clear()
+        self._stub_messages.clear()
+        self._effects_before = self._application.effects
+        self._own_ids = own_ids
+
+    async def read(self) -> list[Change]:
+        """Return the changes since `begin`, with their secrets. Check `error` afterwards."""
+        await self._read_servers()
+        flattener = self.flattener()
+        changes = [*self._changed_effects(flattener), *self._calls(flattener)]
+        for service, server in self._servers.items():
+            for table, old, new in server.changed_rows():
+                if service in self._redises:
+                    changes.append(self._changed_key(flattener, old, new))
+                else:
+                    changes.append(flattener.change("table", self._name(service, table), old, new))
+                if len(changes) > MAX_CHANGES:
+                    self.error = f"more than {MAX_CHANGES:,} rows have changed, such as in {table}."
+                    return []
+        return [change for change in changes if change]
+
+    def _name(self, service: str, table: str) -> str:
+        return f"{service}/{table}" if len(self._servers.keys() - self._redises) > 1 else table
+
+    async def _read_servers(self) -> None:
+        self.error = ""
+
+        async def read_server(service: str, server: _Server) -> None:
+            for _ in range(MAX_READ_ATTEMPTS):
+                result = await self._application.queries.run(TablesQuery(server.token), service)
+                if not result.error:
+                    reading = msgspec.json.decode(result.document, type=TablesReading)
+                    self.too_large.update(reading.too_large)
+                    server.update(reading)
+                    return
+            self.error = f"the tables of {service} cannot be read: {result.error}"
+
+        async with trio.open_nursery() as nursery:
+            for service, server in self._servers.items():
+                nursery.start_soon(read_server, service, server)
+            self.error = await self._application.refresh() or self.error
+
+    def _changed_effects(self, flattener: Flattener) -> Iterator[Change | None]:
+        for name, ids in self._application.effects.items():
+            before, after = Counter(self._effects_before.get(name, ())), Counter(ids)
+            for listed in (after - before).elements():
+                yield flattener.change("effect", name, None, {"id": listed})
+            for listed in (before - after).elements():
+                yield flattener.change("effect", name, {"id": listed}, None)
+
+    def _changed_key(self, flattener: Flattener, old: Row | None, new: Row | None) -> Change | None:
+        row = new or old or {}
+        name = self._client.name_of(mask_name(flattener.without_ids(str(row["key"]), "{id}").encode()))
+        change = flattener.change("redis", name, old, new)
+        if change:
+            change.expires = bool(row["expires"])
+            change.cells.pop("key", None)
+        return change
+
+    def _calls(self, flattener: Flattener) -> Iterator[Change | None]:
+        """Yield the calls that may change something, have reached a stub, and were not refused."""
+        messages = self._stub_messages
+        refused = {(each.connection, each.exchange) for each in messages if each.label.startswith(AnswerKind.ERROR)}
+        for call in messages:
+            if (
+                call.is_answer
+                or not (call.commits and call.is_delivered)
+                or (call.connection, call.exchange) in refused
+            ):
+                continue
+            _, stub, label = self._client.kind_of(call)
+            text = call.body.decode(errors="replace")
+            body = text if text.startswith(("{", "[")) else dict(parse_qsl(text)) or text
+            change = flattener.change("mail" if label == SMTP_MESSAGE else "call", stub, None, {"body": body})
+            assert change, "a new row is a change"
+            change.cells[CALL_LABEL] = None, label
+            change.is_foreign = bool(call.ids) and call.ids.isdisjoint(self._own_ids) and call.ids <= self._client.ids
+            # The turns of an unknown protocol count as one call: a retry repeats some.
+            change.idempotency_key = 1 if label == UNREAD_REQUEST else call.idempotency_key
+            yield change
+
+
+_Parts = dict[tuple[str, int], list[tuple[str, list[object]]]]
+"""The rows with their keys, by table and number of the part."""
+
+
+@dataclass
+class _Server:
+    """The last reading of one server, and the rows that have changed since `begin`."""
+
+    token: str = ""
+    """Names the last reading, so that the server can leave out the parts that are still the same."""
+    columns: dict[str, list[str]] = field(default_factory=dict)
+    parts: _Parts = field(default_factory=dict)
+    parts_before: _Parts = field(default_factory=dict)
+    """The parts that have changed since `begin`, as they were then."""
+
+    def update(self, reading: TablesReading) -> None:
+        self.token = reading.token
+        new_parts: _Parts = {place: [] for place in self.parts} if reading.is_whole else {}
+        for name, table in reading.tables.items():
+            self.columns[name] = table.columns
+            new_parts |= {(name, number): rows for number, rows in table.parts.items()}
+        for place, rows in new_parts.items():
+            old_rows = self.parts.get(place, [])
+            if rows != old_rows:
+                self.parts_before.setdefault(place, old_rows)
+                self.parts[place] = rows
+
+    def changed_rows(self) -> Iterator[tuple[str, Row | None, Row | None]]:
+        """Yield the table, the old row and the new one. An update may move a row into another part."""
+        old = _rows_by_key(self.parts_before)
+        new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
+        for table, key in sorted(old.keys() | new.keys()):
+            if old[table, key] != new[table, key]:
+                for pair in zip_longest(old[table, key], new[table, key]):
+                    before, after = (dict(zip(self.columns[table], row, strict=False)) if row else None for row in pair)
+                    if before != after:
+                        yield table, before, after
+
+
+def _rows_by_key(parts: _Parts) -> defaultdict[tuple[str, str], list[list[object]]]:
+    """Group rows by table and primary key. A group has several if equal rows lack such a key."""
+    groups: defaultdict[tuple[str, str], list[list[object]]] = defaultdict(list)
+    for (table, _number), rows in parts.items():
+        for key, row in rows:
+            groups[table, key].append(row)
+    return groups

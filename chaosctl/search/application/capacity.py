@@ -1,0 +1,57 @@
+"""Tells whether this machine has room for one more instance of an application."""
+
+import os
+import re
+import time
+from pathlib import Path
+
+from chaosctl.search.pool.local import core_count
+
+INSTANCES_PER_CORE = 2
+"""An instance mostly waits."""
+
+MAX_INSTANCES = 16
+
+WINDOW_S = 1.5
+"""The load is measured for this long before each new instance."""
+
+MIN_IDLE_CORES = 0.5
+
+MIN_INSTANCE_BYTES = 256 << 20
+
+
+class Capacity:
+    """Create it before the first instance starts."""
+
+    def __init__(self) -> None:
+        self.max_instances = min(MAX_INSTANCES, INSTANCES_PER_CORE * core_count())
+        self._bytes_at_start = _available_bytes()
+        self._since_s, self._idle_s = time.monotonic(), _idle_s()
+
+    def has_room(self, instance_count: int) -> bool:
+        """Return whether CPU and memory were free in a new window. At most one call per window returns True."""
+        elapsed_s = time.monotonic() - self._since_s
+        if elapsed_s < WINDOW_S:
+            return False
+        earlier_idle_s = self._idle_s
+        self._since_s, self._idle_s = time.monotonic(), _idle_s()
+        bytes_per_instance = max(MIN_INSTANCE_BYTES, (self._bytes_at_start - _available_bytes()) / instance_count)
+        is_idle = (self._idle_s - earlier_idle_s) / elapsed_s >= MIN_IDLE_CORES
+        return is_idle and _available_bytes() >= 2 * bytes_per_instance
+
+
+def _idle_s() -> float:
+    """Return how long the cores that we may use have been idle, in sum."""
+    ours = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+    rows = (line.split() for line in Path("/proc/stat").read_text().splitlines())
+    return sum(int(row[4]) + int(row[5]) for row in rows if row and row[0] in ours) / os.sysconf("SC_CLK_TCK")
+
+
+def _available_bytes() -> int:
+    """Return the free memory of the machine, or of our container if that has less."""
+    available = int(re.findall(r"MemAvailable: +([0-9]+)", Path("/proc/meminfo").read_text())[0]) * 1024
+    try:
+        limit, used = (int(Path(f"/sys/fs/cgroup/memory.{name}").read_text()) for name in ("max", "current"))
+    except (OSError, ValueError):  # There is no such file, or it says "max".
+        return available
+    return min(available, limit - used)

@@ -1,0 +1,361 @@
+"""Chooses the trials of a search, and their order. The plan is a pure function of the warm-up.
+
+The faults test *programs*, the services that run the user's code, and not databases or brokers. One request may cause
+200 messages, but inside a transaction a reset anywhere has the same effect. So only some matter:
+
+    api -> db: COMMIT               a *commit*: it asks for a lasting change, as an ack or a call to a stub does
+    db -> api: answer to COMMIT     its answer
+    broker -> worker: a job         a *delivery*: it hands work to a program
+
+    for each request    reset       at commits, their answers and deliveries, and at the first and last other message
+                        crash       of a program, between each two of its commits and deliveries
+                        status      503 for each kind of call to a stub
+                        delay       of a commit, so that a worker can act before it
+                        race        held before a write or lock that may rely on an earlier read
+    once                for each link a reset and a burst of them, for each service a crash, and for each stub an answer
+                        that never comes. Where a worker waits for jobs, a half-open connection and an outage.
+
+A search may be cut short. So the requests take turns, and so do the kinds of trials, each with its likeliest first.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice, zip_longest
+from typing import Any, TypeVar
+
+from chaosctl.analysis.history.files.exploration import PlannedTrial
+from chaosctl.analysis.history.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp
+from chaosctl.experiment.model import Race
+from chaosctl.experiment.services.default_plan import BURST_RESETS, OUTAGE_S
+from chaosctl.experiment.values import duration_text
+from chaosctl.services.traffic.labels import asked_label
+
+RESTART_AFTER = "10ms"
+"""How long a program stays down after a trial has killed it."""
+
+MIN_DELAY_S = 0.7
+"""The shortest delay. It gives workers that poll for jobs the time to act while the message is held."""
+
+MAX_LOST_COMMITS = 4
+MAX_DELAYS = 3
+MAX_HOLDS: dict[Race, int] = {"together": 3, "twice": 4, "two-users": 2}
+
+_Item = TypeVar("_Item")
+
+
+def default_plan(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[PlannedTrial]:
+    """Return the trials of a search without `--thorough`, for these of the warm-up's requests."""
+    planners = _planners(warm_up, requests)
+    by_request, late_races = [], []
+    known: set[object] = set()
+    for planner in planners:
+        # A scenario may send the same request in several steps. Only its neighbours differ then.
+        is_new = planner.identity not in known
+        known.add(planner.identity)
+        trials = [*planner.faults(), *planner.races_with_itself()] if is_new else []
+        for other in planner.neighbours():
+            if (planner.identity, other.identity) not in known:
+                known.add((planner.identity, other.identity))
+                pair = [*planner.races_with(other), *other.races_with(planner)]
+                if planner.creates_data_of(other):  # That rarely finds something.
+                    late_races += pair[:1]
+                else:
+                    trials += pair
+        by_request.append(trials)
+
+    plan = _in_turns(by_request)
+    plan = _kinds_in_turns(
+        [*plan, *_once_per_link(warm_up, planners, plan), *_once_per_service(warm_up, planners, plan)]
+    )
+    return sorted(plan + late_races, key=lambda trial: trial.is_long)
+
+
+def thorough_additions(
+    warm_up: WarmUp, requests: Sequence[KnownRequest], plan: Sequence[PlannedTrial], max_occurrences: int
+) -> list[PlannedTrial]:
+    """Return the trials that `--thorough` runs after those of `plan`."""
+    names = {trial.name for trial in plan}
+    everything = _in_turns([list(planner.everything(max_occurrences)) for planner in _planners(warm_up, requests)])
+    return _kinds_in_turns([trial for trial in everything if trial.name not in names])
+
+
+class _Planner:
+    """The possible trials for one request."""
+
+    def __init__(self, warm_up: WarmUp, request: KnownRequest) -> None:
+        self.request = request
+        self._warm_up = warm_up
+        self.messages = [message for message in request.messages if self._program_of(message)]
+        self.identity = request.name.partition(" #")[0], request.status, frozenset(map(str, self.messages))
+        self._firsts = [message for message in self.messages if message.nth == 1]
+        self.deliveries = [message for message in self._firsts if message.is_delivery]
+        self._commits = [each for each in self._firsts if each.commits and not (each.is_answer or each.is_delivery)]
+        self._commit_answers = [message for message in self._firsts if message.commits and message.is_answer]
+        self.stub_calls = [each for each in self._firsts if warm_up.role_of(each.dest) == "stub" and not each.is_answer]
+
+    # Faults.
+
+    def faults(self) -> Iterator[PlannedTrial]:
+        """Yield the faults of the default plan. Within each kind, those that find most bugs come first."""
+        yield from (self.trial("reset", message) for message in self._messages_to_reset())
+        yield from (self.crash(self._program_of(message), message) for message in self._gap_ends())
+        yield from (self.trial("status", call, "503") for call in self.stub_calls if call.is_refusable)
+        if self.request.is_async:
+            yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
+
+    def everything(self, max_occurrences: int) -> Iterator[PlannedTrial]:
+        """Yield the trials of `--thorough`: all that may differ. A message is tried at its first few occurrences."""
+        messages = [message for message in self.messages if message.commits or message.nth <= max_occurrences]
+        committing = {message.exchange for message in messages if message.commits}
+        for message in messages:
+            program = self._program_of(message)
+            yield self.trial("reset", message)
+            if message.commits or message.exchange not in committing:  # A crash rolls a whole transaction back.
+                yield self.crash(program, message)
+            if message.commits or not message.is_answer:
+                yield self._delay(message)
+            if message in self._commit_answers:
+                yield self.trial("half-open", message)
+                if message.callee != program and self._warm_up.role_of(message.callee) != "stub":
+                    yield self.crash(message.callee, message)
+                    yield self.crash(message.callee, message, is_outage=True)
+            if self._can_hold(message):
+                yield from (self._race(message, race) for race in self._races_with_itself())
+        for other in self.neighbours():
+            for first, second in ((self, other), (other, self)):
+                yield from (first._race(each, "together", second) for each in first.messages if first._can_hold(each))
+
+    def crash_of(self, service: str) -> PlannedTrial | None:
+        """Return a crash of a service when it has just confirmed a change or got that confirmed, if it takes part.
+
+        A server without durable data is crashed at a delivery instead. The client has then been told that all is well.
+        """
+        ranked = [*self._commit_answers, *self.messages]
+        if self._warm_up.services[service].why_it_forgets:
+            ranked = [*self.deliveries, *ranked]
+        return next((self.crash(service, each) for each in ranked if service in (each.source, each.dest)), None)
+
+    def _messages_to_reset(self) -> list[UsualMessage]:
+        # The transaction with the most writes is the main work, so the loss of its answer comes first.
+        write_counts = Counter(message.exchange for message in self.messages if message.writes or message.commits)
+        answers = sorted(self._commit_answers, key=lambda message: -write_counts[message.exchange])
+        answered = {_call_of(answer) for answer in answers}
+        unanswered = [commit for commit in self._commits if _call_of(commit) not in answered]
+        # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
+        to_client = [each for each in self._firsts if each.dest == CLIENTS and self.request.is_idempotent]
+        others = [each for each in self._firsts if not (each.commits or each.is_answer or each.caller == CLIENTS)]
+        by_link = defaultdict(list)
+        for message in others:
+            if message.reads or message.writes or self._warm_up.role_of(message.dest) != "server":
+                by_link[message.source, message.dest].append(message)
+        ends = [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
+        return [*answers, *unanswered, *_spread(self._commits, MAX_LOST_COMMITS), *self.deliveries, *to_client, *ends]
+
+    def _gap_ends(self) -> Iterator[UsualMessage]:
+        """Yield each commit that follows another lasting step of its program. A crash there loses that commit."""
+        has_begun = set()
+        for message in self.messages:
+            program = self._program_of(message)
+            if message in self._commits and program in has_begun:
+                yield message
+            if message.is_delivery or message.commits:
+                has_begun.add(program)
+
+    def _program_of(self, message: UsualMessage) -> str:
+        """Return the caller if it is a program, or else the callee. Return "" if a stub calls, or neither is one."""
+        programs = (
+            name for name in (message.caller, message.callee) if self._warm_up.role_of(name) in ("api", "worker")
+        )
+        return "" if self._warm_up.role_of(message.caller) == "stub" else next(programs, "")
+
+    # Races.
+
+    def neighbours(self) -> list["_Planner"]:
+        names = [name for name, why_not in self.request.neighbours.items() if not why_not]
+        return [_Planner(self._warm_up, self._warm_up.request(name)) for name in names]
+
+    def creates_data_of(self, other: "_Planner") -> bool:
+        """Return whether it only adds what the other uses, without a look at what the other writes."""
+        writes = [message for message in self.messages if message.writes]
+        only_adds = all(message.label.startswith("INSERT") for message in writes)
+        return bool(writes) and only_adds and self.request.reads.isdisjoint(other.request.writes)
+
+    def races_with_itself(self) -> Iterator[PlannedTrial]:
+        holds = self._holds(self.messages, shared=set())
+        races = [[self._race(each, race) for each in holds[: MAX_HOLDS[race]]] for race in self._races_with_itself()]
+        yield from _in_turns(races)
+
+    def races_with(self, other: "_Planner") -> list[PlannedTrial]:
+        messages = self.request.messages_if_first or self.messages
+        holds = self._holds(messages, shared=other.request.reads | other.request.writes)
+        return [self._race(message, "together", other) for message in holds[: MAX_HOLDS["together"]]]
+
+    def _races_with_itself(self) -> list[Race]:
+        can_judge_twice = self.request.is_idempotent or not self.request.has_outcomes
+        return ["twice", "two-users"] if can_judge_twice else ["two-users"]
+
+    def _holds(self, messages: list[UsualMessage], shared: set[str]) -> list[UsualMessage]:
+        """Return the messages before which to hold a request, the likeliest first. Another one uses `shared`.
+
+        A hold lets a second request overtake all that came before. A later hold covers more, but the second request may
+        then wait for a lock of the first. So each write or lock counts that follows a read, a lock or another service.
+        """
+        ranked: list[tuple[bool, int, UsualMessage]] = []
+        unused_reads: set[str] = set()
+        last: UsualMessage | None = None
+        written_exchanges: set[int] = set()
+        for message in messages:
+            if self._can_hold(message):
+                is_insert = message.label.startswith("INSERT")
+                follows_lock = last is not None and last.exchange == message.exchange and (last.locks or last.writes)
+                overwrites = not unused_reads.isdisjoint(message.writes)
+                is_new_step = message.exchange not in written_exchanges or (last and last.callee != message.callee)
+                if not ranked or (overwrites and not is_insert):
+                    rank = 0
+                elif overwrites or is_new_step:
+                    rank = 1
+                elif follows_lock and (message.locks or (message.writes and not is_insert)):
+                    rank = 1 if shared or message.locks else 2
+                else:
+                    rank = 2 if last and last.reads and not last.writes else 3
+                is_unrelated = bool(shared and message.writes) and shared.isdisjoint(message.writes) and bool(ranked)
+                # With nothing before it, a hold only gives one of the serial orders.
+                ranked.append((is_unrelated, rank if last else 3, message))
+                unused_reads -= set(message.writes)
+                written_exchanges.add(message.exchange)
+            unused_reads |= set(message.reads)
+            if message.is_delivery or (
+                message.caller != CLIENTS and not message.is_answer and message.label != "BEGIN"
+            ):
+                last = message
+        useful = [entry for entry in ranked if entry[1] < 3] or ranked[:1]
+        return [message for *_, message in sorted(useful, key=lambda entry: (entry[0], entry[2].nth > 2, entry[1]))]
+
+    def _can_hold(self, message: UsualMessage) -> bool:
+        is_call = not (message.is_answer or message.is_delivery) and message.caller != CLIENTS
+        return is_call and bool(self._program_of(message)) and bool(message.commits or message.writes or message.locks)
+
+    def _race(self, message: UsualMessage, race: Race, other: "_Planner | None" = None) -> PlannedTrial:
+        """Return a race. On a shared connection, only a hold of the answer before lets the second request through."""
+        keys = {"race": race} | ({"with": other.request.name} if other else {})
+        action = f"race with {other.request.name}, held" if other else f"race ({race}), held"
+        trial = self.trial("delay", message, action, **keys)
+        trial.covers = "" if other else f"{self.request.name}, {race}"
+        messages = self.messages if message in self.messages else self.request.messages_if_first
+        answers = [
+            each for each in messages[: messages.index(message)] if each.is_answer and each.dest == message.source
+        ]
+        if answers:
+            trial.fallback = self.trial("delay", answers[-1], action, **keys)
+            trial.fallback.covers = trial.covers
+        return trial
+
+    # Making trials.
+
+    def trial(self, kind: str, message: UsualMessage | None, action: str = "", **keys: object) -> PlannedTrial:
+        """Return a fault at a message, or else just before the request. `action` names it in reports."""
+        name = self.request.name
+        fault: dict[str, Any] = {"request": name, "kind": kind}
+        if message is None:
+            return PlannedTrial(name=f"{action or kind} [{name}]", fault=fault | keys)
+        fault["when"] = {"from": message.source, "to": message.dest, "message": message.label}
+        fault["when"] |= {"nth": message.nth} if message.nth > 1 else {}
+        fault["when"] |= {"with_id": True} if message.with_id else {}
+        covers = f"{name}, {_call_of(message)}" if message.commits else ""
+        return PlannedTrial(name=f"{action or kind} at {message} [{name}]", fault=fault | keys, covers=covers)
+
+    def crash(self, service: str, message: UsualMessage | None, *, is_outage: bool = False) -> PlannedTrial:
+        action, length = ("outage", duration_text(OUTAGE_S)) if is_outage else ("crash", RESTART_AFTER)
+        trial = self.trial("crash", message, f"{action} of {service}", target=service, restart_after=length)
+        trial.is_long = is_outage
+        return trial
+
+    def _delay(self, message: UsualMessage) -> PlannedTrial:
+        """Return a delay. That of a worker with replicas is long, so that its lease on a job may expire meanwhile."""
+        program = self._warm_up.services[self._program_of(message)]
+        delay_s = max(MIN_DELAY_S, self._warm_up.work_pause_s if program.replicas > 1 else 0)
+        if program.role == "worker" and program.replicas > 1 and not message.is_answer:
+            delay_s = max(delay_s, self._warm_up.settle_s)
+        return self.trial("delay", message, amount=duration_text(round(delay_s, 1)))
+
+
+def _planners(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[_Planner]:
+    """Leave out the reads: what a request was seen to do decides, and not only its method."""
+    planners = [_Planner(warm_up, request) for request in requests]
+    return [
+        planner
+        for planner in planners
+        if not planner.request.is_safe
+        or planner.stub_calls
+        or planner.request.neighbours
+        or any(message.commits for message in planner.messages)
+    ]
+
+
+def _once_per_link(warm_up: WarmUp, planners: list[_Planner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:
+    """Yield the faults that test only how a program recovers from the trouble of one link."""
+    reset = {frozenset(map(each.fault["when"].get, ("from", "to"))) for each in plan if each.fault["kind"] == "reset"}
+    for source, dest in warm_up.links if planners else ():
+        if warm_up.role_of(source) == "stub":
+            continue
+        on_link = [
+            (planner, each)
+            for planner in planners
+            for each in planner.messages
+            if {source, dest} == {each.source, each.dest}
+        ]
+        calls = [(planner, each) for planner, each in on_link if each.source == source]
+        if frozenset([source, dest]) not in reset:
+            keys = {"from": source, "to": dest, "duration": "1s"}
+            yield planners[-1].trial("reset", None, f"reset of {source} -> {dest}", **keys)
+        if warm_up.role_of(dest) == "server":
+            for planner, call in islice([pair for pair in calls if pair[1].writes or pair[1].commits] or calls, 1):
+                yield planner.trial("reset", call, f"{BURST_RESETS} resets", burst=BURST_RESETS)
+        # Whoever waits for work without a timeout never notices that its connection is gone.
+        for planner, delivery in [(planner, each) for planner, each in on_link if each in planner.deliveries][-1:]:
+            yield planner.trial("half-open", delivery)
+        if warm_up.role_of(dest) == "stub":
+            for planner, answer in islice(((planner, each) for planner, each in on_link if each.is_answer), 1):
+                yield planner.trial("delay", answer, "hang", hang=True)
+
+
+def _once_per_service(warm_up: WarmUp, planners: list[_Planner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:
+    """Yield a crash of each service that has none, and an outage of each server at which a program waits for work."""
+    crashed = {trial.fault.get("target") for trial in plan}
+    waited_at = {dest for _, dest in warm_up.polls} | {each.source for one in planners for each in one.deliveries}
+    # A server that hands work on may lose it, so a request with such work comes first.
+    async_first = sorted(planners, key=lambda planner: not planner.request.is_async)
+    for name, service in (
+        sorted(warm_up.services.items(), key=lambda item: item[1].role == "server") if planners else ()
+    ):
+        if name not in crashed and service.role not in ("stub", "left out"):
+            yield next(
+                filter(None, (planner.crash_of(name) for planner in async_first)), planners[-1].crash(name, None)
+            )
+        if service.role == "server" and name in waited_at:
+            yield async_first[0].crash(name, None, is_outage=True)
+
+
+def _call_of(message: UsualMessage) -> str:
+    """Return the same for a call and its answer."""
+    return f"{message.caller} -> {message.callee}: {asked_label(message.label)}"
+
+
+def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
+    """Drop repeats, and let the kinds of trials take turns."""
+    by_kind: defaultdict[tuple[str, bool, bool], list[PlannedTrial]] = defaultdict(list)
+    for trial in {trial.name: trial for trial in trials}.values():
+        by_kind[trial.fault["kind"], "race" in trial.fault, "with" in trial.fault].append(trial)
+    likeliest_first = sorted(by_kind, key=lambda kind: (kind[0] != "reset", not kind[2], not kind[1]))
+    return _in_turns(by_kind[kind] for kind in likeliest_first)
+
+
+def _in_turns(lists: Iterable[list[PlannedTrial]]) -> list[PlannedTrial]:
+    return [trial for turn in zip_longest(*lists) for trial in turn if trial]
+
+
+def _spread(items: Sequence[_Item], limit: int) -> list[_Item]:
+    """Return at most `limit` items at even distances, with the first and the last."""
+    if len(items) <= limit:
+        return list(items)
+    return [items[round(number * (len(items) - 1) / (limit - 1))] for number in range(limit)]
