@@ -1,8 +1,8 @@
 """How long does it take to explore an application?
 
-`chaosctl explore` tests the example shop on real PostgreSQL and Redis, once with a bug and once without. Times are real
-seconds from the moment at which all services are ready. They include the warm-up, and the whole search includes the
-final wait for late work. A search that does not reach the right verdict counts as infinitely slow.
+`chaosctl explore` tests the example shop on real PostgreSQL and Redis, once with a bug and once without, and Gitea if it
+is in PATH. Times are real seconds of the whole command, but that of a first finding counts from the first trial. A
+search that does not reach the right verdict counts as infinitely slow.
 
 checkout.py has a request of 116 messages, on small tables and on large ones. The time of a trial includes that of its
 scenario, which is about 0.1 s and runs up to twice.
@@ -10,10 +10,14 @@ scenario, which is about 0.1 s and runs up to twice.
 
 import math
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 from statistics import median
@@ -25,6 +29,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.exploration import ApplicationExploration
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.trials import TrialEnded
+from chaosctl.services.linux.process_tree import descendants
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.units import NS_PER_S
@@ -33,8 +38,10 @@ SHOP = Path(__file__).parents[1] / "examples" / "shop"
 CHECKOUT = Path(__file__).with_name("checkout.toml")
 VERDICT_GOAL_S = 120
 TRIAL_GOAL_S = 1
-FIRST_FINDING_GOAL_S = 20
 WHOLE_SEARCH_GOAL_S = 60
+GITEA = Path(__file__).parents[1] / "examples" / "findings" / "gitea" / "gitea.toml"
+GITEA_GOAL_S = 180
+POLL_S = 0.25
 
 
 def measure(size: Size) -> Iterator[Row]:
@@ -43,37 +50,103 @@ def measure(size: Size) -> Iterator[Row]:
     elif size is Size.TINY:
         yield _whole_search(explore(SHOP / "outbox.toml", "--limit=1"))
     else:
-        yield _first_finding(explore(SHOP / "dual-write.toml", f"--time={FIRST_FINDING_GOAL_S}s"))
-        yield _whole_search(explore(SHOP / "outbox.toml"))
+        yield _first_finding(explore(SHOP / "dual-write.toml"))
+        yield from _workers()
         for rows in (10, 100_000):
             yield from _checkout(rows)
+        yield from _gitea()
+
+
+def _workers() -> Iterator[Row]:
+    with _sampling_processes() as usage:
+        alone = explore(SHOP / "outbox.toml", "--workers=1")
+    several = explore(SHOP / "outbox.toml")
+    yield _whole_search(several)
+    share = several.wall_s / alone.wall_s if alone.verdict == several.verdict == "pass" else math.inf
+    note = f"{several.wall_s:.0f} s on {several.workers} instances, {alone.wall_s:.0f} s on one"
+    yield Row("correct shop: time of default workers, as a share of one's", 100 * share, "%", at_most=50, note=note)
+    sizes = usage.runner_bytes
+    growth = 100 * (sizes[len(sizes) * 9 // 10] / sizes[len(sizes) * 3 // 10] - 1)
+    note = f"from 30 % to 90 % of the search; {max(sizes) >> 20} MB at most"
+    yield Row("correct shop: growth of the runner's memory", growth, "%", at_most=10, note=note)
+
+
+def _gitea() -> Iterator[Row]:
+    if not shutil.which("gitea"):
+        yield Row("Gitea", None, note="needs gitea in PATH")
+        return
+    with _sampling_processes() as usage:
+        search = explore(GITEA, "--time=1h")
+    note = f"{search.tried} trials on {search.workers} instances, {usage.machine_s:.0f} s of CPU"
+    seconds = search.wall_s if search.verdict == "fail" else math.inf
+    yield Row("Gitea: verdict", seconds, "s", at_most=GITEA_GOAL_S, note=note)
+    share = 100 * sum(usage.own_s.values()) / usage.machine_s
+    yield Row("Gitea: chaosctl's share of the CPU", share, "%", at_most=25, note="runners, adapters and supervisors")
+
+
+@dataclass
+class _Usage:
+    own_s: dict[int, float] = field(default_factory=dict)
+    """The CPU time of each process of chaosctl, when it was last seen."""
+    runner_bytes: list[int] = field(default_factory=list)
+    machine_s: float = 0
+
+
+@contextmanager
+def _sampling_processes() -> Iterator[_Usage]:
+    """Watch the processes of chaosctl below this one. The machine must have no other work."""
+    usage, is_over = _Usage(), threading.Event()
+    ticks_per_s = os.sysconf("SC_CLK_TCK")
+
+    def busy_s() -> float:
+        user, nice, system, _idle, _wait, irq, soft_irq = map(int, Path("/proc/stat").read_text().split()[1:8])
+        return (user + nice + system + irq + soft_irq) / ticks_per_s
+
+    def sample() -> None:
+        while not is_over.wait(POLL_S):
+            for pid in descendants(os.getpid()):
+                with suppress(OSError, IndexError):
+                    command = Path(f"/proc/{pid}/cmdline").read_bytes()
+                    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
+                    if b"from chaosctl" in command or b"-m\0chaosctl" in command:
+                        usage.own_s[pid] = (int(fields[11]) + int(fields[12])) / ticks_per_s
+                    if b"application.instance" in command:
+                        usage.runner_bytes.append(int(fields[21]) * os.sysconf("SC_PAGE_SIZE"))
+
+    thread, since_s = threading.Thread(target=sample), busy_s()
+    thread.start()
+    try:
+        yield usage
+    finally:
+        is_over.set()
+        thread.join()
+        usage.machine_s = busy_s() - since_s
 
 
 def _checkout(rows: int) -> Iterator[Row]:
     what = f"checkout, tables of {rows:,} rows"
     with tempfile.TemporaryDirectory() as results:
-        search = _explore_into(results, CHECKOUT, f'--set=system.services.migrate.start[3]="{rows}"')
+        search = _explore_into(results, CHECKOUT, "--workers=1", f'--set=system.services.migrate.start[3]="{rows}"')
         trials = events_of(read_run(Path(search.folder)).recording, TrialEnded)
-    seconds = search.search_s if search.verdict == "pass" else math.inf
+    seconds = search.wall_s if search.verdict == "pass" else math.inf
     yield Row(f"{what}: verdict", seconds, "s", at_most=VERDICT_GOAL_S, note=f"{search.tried} trials")
-    durations_ns = [trial.time - last.time for last, trial in pairwise(trials) if "crash" not in trial.trial.fault]
+    durations_ns = [trial.time - last.time for last, trial in pairwise(trials) if "crash" not in trial.trial.name]
     yield Row(f"{what}: median trial without a crash", median(durations_ns) / NS_PER_S, "s", at_most=TRIAL_GOAL_S)
 
 
 def _first_finding(search: ApplicationExploration) -> Row:
-    what = "shop with a dual write: first finding"
+    what = "shop with a dual write: first finding, as a share of the search"
     if search.verdict != "fail" or search.first_finding_s is None:
-        return Row(what, math.inf, "s", at_most=FIRST_FINDING_GOAL_S, note=f"{search.verdict}: {search.why}")
-    note = f"the command searched on, confirmed its findings, and took {search.wall_s:.0f} s"
-    return Row(what, search.first_finding_s, "s", at_most=FIRST_FINDING_GOAL_S, note=note)
+        return Row(what, math.inf, "%", at_most=20, note=f"{search.verdict}: {search.why}")
+    note = f"after {search.first_finding_s:.0f} of {search.search_s:.0f} s, with its wait for late work"
+    return Row(what, 100 * search.first_finding_s / search.search_s, "%", at_most=20, note=note)
 
 
 def _whole_search(search: ApplicationExploration) -> Row:
     what = "correct shop: whole search"
     if search.verdict != "pass":
         return Row(what, math.inf, "s", at_most=WHOLE_SEARCH_GOAL_S, note=f"{search.verdict}: {search.why}")
-    note = f"{search.tried} trials; the command took {search.wall_s:.0f} s"
-    return Row(what, search.search_s, "s", at_most=WHOLE_SEARCH_GOAL_S, note=note)
+    return Row(what, search.wall_s, "s", at_most=WHOLE_SEARCH_GOAL_S, note=f"{search.tried} trials")
 
 
 def explore(file: Path, *options: str) -> ApplicationExploration:

@@ -94,8 +94,13 @@ def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[st
     report: dict[str, Any] = json.loads(result.stdout)
     summary = report if "findings" in report else report["verdict"]
     print(f"{summary['verdict']}: {summary['why']}", file=sys.stderr)
-    details = [sentence for each in report.get("findings", ()) for sentence in (each["title"], *each["details"])]
+    details = [sentence for each in report.get("findings", ()) for sentence in _sentences(each)]
     return summary["verdict"], [*details, summary["why"]]
+
+
+def _sentences(finding: dict[str, Any]) -> list[str]:
+    rows = [f"{name} is {found}, and not {usual}." for name, found, usual in finding["rows"][1:]]
+    return [finding["title"], *finding["details"], *rows]
 
 
 def _missing_software(_name: str, finding: Finding) -> str:

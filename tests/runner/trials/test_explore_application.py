@@ -101,7 +101,7 @@ def test_a_search_that_was_cut_short_does_not_pass():
         assert "--limit" in report
     junit = Path(run_chaosctl("report", "--junit").stdout.strip())
     assert '<error message="unknown' in junit.read_text()
-    assert run_chaosctl("check", "--write").returncode == ExitCode.BAD_INPUT, "its one run alone would pass"
+    assert run_chaosctl("check", "--write").returncode == ExitCode.UNKNOWN, "its one run alone would pass"
 
 
 @pytest.mark.conformance
@@ -143,7 +143,10 @@ race = "twice"
 @pytest.mark.conformance
 def test_a_worker_that_only_a_restart_repairs_fails():
     (finding,) = explore(write_shop("stuck"), "--limit=4", "--set=recovery_timeout=5s")["findings"]
-    assert (finding["verdict"], finding["title"]) == ("fail", "The application was stuck until restarted.")
+    assert (finding["verdict"], finding["title"]) == (
+        "fail",
+        "After a fault in order, the application was stuck until restarted.",
+    )
 
 
 @pytest.mark.conformance

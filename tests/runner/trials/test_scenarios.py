@@ -86,7 +86,7 @@ def test_a_request_that_is_under_way_at_a_kill_does_not_stay_in_the_results():
         system.services.api = {{ start = [{python}, "api.py", "{{port:80}}"], ready = "http://{{listen:80}}/" }}""")
 
     def files_with_the_request():
-        return list(Path("results").glob("*/*/nodes/api/request-*"))
+        return list(Path("results").glob("*/*/nodes/api/request-[0-9]*"))
 
     with subprocess.Popen([*CHAOSCTL, "explore", "hang.toml"]) as process:
         try:
@@ -121,7 +121,7 @@ def test_a_regression_test_fails_until_the_fix_and_a_finding_can_be_accepted():
         ("lost-count", "mariadb", "PUT /notes/*, race: totals"),
         ("stale-cache", "postgresql", "PUT /notes/*, scenario fails after a fault between api and cache"),
         ("no-key", "postgresql", "PUT /notes/*, doubled: mail"),
-        ("drops-mail", "postgresql", "lost before POST /mails: mail"),
+        ("drops-mail", "postgresql", "missing: mail"),
     ],
 )
 def test_each_bug_is_found_by_its_cause(bug, kind, cause):
