@@ -1,7 +1,7 @@
 """How long does it take to explore an application?
 
-`chaosctl explore` tests the example shop on real PostgreSQL and Redis, once with a bug and once without, and Gitea if it
-is in PATH. Times are real seconds of the whole command, but that of a first finding counts from the first trial. A
+`chaosctl explore` tests the example shop on real PostgreSQL and Redis, once with a bug and once without, and Gitea if
+it is in PATH. Times are real seconds of the whole command, but that of a first finding counts from the first trial. A
 search that does not reach the right verdict counts as infinitely slow.
 
 checkout.py has a request of 116 messages, on small tables and on large ones. The time of a trial includes that of its

@@ -23,6 +23,8 @@ from chaosctl.support.text import plural, shorten
 
 MAX_SHOWN_CHARS = 70
 
+MOVES = ("rose", "fell"), ("rises", "falls")
+
 View = Callable[[Cell, Cell], object]
 Kind = tuple[Store, str, str]
 """The store, the table and the verb of a change."""
@@ -143,6 +145,15 @@ class Comparison:
             )
             name = f"{table}.{path}"
             sentence = f"{_escaped(name)} is {_escaped(found)}. {{}}, it is {_escaped(usual)}."
+            steps = [[seen[1] for seen in side if isinstance(seen, tuple)] for side in views[path]]
+            if all(len(side) == len(surplus) for side in steps):
+                moved, moves = (
+                    " and ".join(_move_text(step, verbs) for step in sorted(side))
+                    for side, verbs in zip(steps, MOVES, strict=True)
+                )
+                sentence = (
+                    f"{_escaped(name)} {shorten(moved, MAX_SHOWN_CHARS)}. {{}}, it {shorten(moves, MAX_SHOWN_CHARS)}."
+                )
             yield Difference(table, name, found, usual, sentence, _moves_further(surplus, missing, path))
 
     def _different_count(self, surplus: list[Change], missing: list[Change], usual: int) -> Difference:
@@ -194,12 +205,16 @@ def _wording(change: Change) -> tuple[str, str, str]:
     return *verbs[change.verb], {"redis": "key", "effect": "ID"}.get(change.store, "row")
 
 
+def _move_text(step: float, verbs: tuple[str, str]) -> str:
+    return f"{verbs[step < 0]} by {abs(step):.12g}"
+
+
 def _cell_text(change: Change, path: str) -> str:
     if path not in change.cells:
         return "NULL" if change.verb == "new" else "unchanged"
     old, new = change.cells[path]
     if isinstance(old, float) and isinstance(new, float):
-        return f"{new - old:+.12g} (to {new:.12g})"
+        return f"{new - old:+.12g} ({old:.12g} -> {new:.12g})"
     if isinstance(new, str) and DIGEST_MARK in new:
         count = len(WORD.findall(new))
         return f"text {new}" if count == 1 else f"a text of {count} words"

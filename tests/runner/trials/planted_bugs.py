@@ -18,7 +18,8 @@ BUG = os.environ["BUG"] == "1"
 LOCK = "" if BUG else " FOR UPDATE"
 SCHEMA = """
     CREATE TABLE things (id text PRIMARY KEY, amount int DEFAULT 1, state text DEFAULT 'open', doc jsonb DEFAULT '{}');
-    CREATE TABLE members (thing text, name text, amount int DEFAULT 10, role text DEFAULT 'admin', UNIQUE (thing, name));
+    CREATE TABLE members (thing text, name text, amount int DEFAULT 10, role text DEFAULT 'admin',
+        UNIQUE (thing, name));
     CREATE TABLE records (id serial PRIMARY KEY, thing text);
     CREATE TABLE jobs (thing text PRIMARY KEY)"""
 
