@@ -61,7 +61,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         why=f"Interrupted. {why}" if search.is_interrupted else why,
         is_interrupted=search.is_interrupted,
         requests=requests,
-        planned=len(search.plan),
+        planned=len(search.plan) - len(_replaced(search)),
         tried=tried,
         findings=findings,
         accepted=[
@@ -190,6 +190,12 @@ def _remarks(judgements: Iterable[Judgement]) -> list[str]:
 
 
 # What was tried, and what was not.
+
+
+def _replaced(search: Search) -> list[str]:
+    """Return the races whose fallback has taken their place."""
+    names = {entry.name for entry in search.plan}
+    return [entry.name for entry in search.plan if entry.fallback and entry.fallback.name in names]
 
 
 def _tried_requests(search: Search, warm_up: WarmUp, judgements: list[Judgement]) -> list[TriedRequest]:

@@ -120,7 +120,7 @@ class TrialDeployment(OwnRequestsDeployment):
 
     def make_driver(self, schedule: Schedule, queue: TrialQueue | None) -> Driver:
         parts = self.parts
-        client = TrialClient(parts.experiment.system, self.relay, parts.members, parts.journal, parts.clock)
+        client = TrialClient(parts.experiment.system, self.relay, parts.members, parts.journal)
         watcher = ChangeWatcher(self.application, client)
         self.traffic.observers += [client.saw_message, watcher.saw_message]
         return Trials(self.application, watcher, client, schedule, self.recovery, queue)

@@ -68,7 +68,7 @@ class LateWork:
             if symptom and self._injection.may_retry and now_ns - retried_ns >= NS_PER_S:  # A lock may have expired.
                 retried_ns = now_ns
                 await self._injection.retry()
-            await self._clock.sleep(AFTERMATH_NS // 2)
+            await self._clock.sleep(min(NS_PER_S // 2, AFTERMATH_NS // 2 + (now_ns - changed_ns) // 5))
 
         self._known_causes.add(self._cause)
         if symptom and symptom.may_heal and trial.pending and not trial.is_cut_short:

@@ -15,7 +15,7 @@ from chaosctl.experiment.model import WorkloadTable
 from chaosctl.faults.network.labelled import common_label, has_label
 from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.application.scenario import MAX_REQUESTS, Copy, Request
-from chaosctl.runner.trials.client import POLL_NS, MessageKind, TrialClient
+from chaosctl.runner.trials.client import MessageKind, TrialClient
 from chaosctl.runner.trials.prediction import Template, Transcript
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -181,7 +181,7 @@ class Playback:
         while step not in self.requests and await self._has_request(copy):
             if any(self._fits(request, each) for request in copy.requests for each in group):
                 await self._client.clock.wait_while(
-                    lambda: len(copy.requests) < len(group), timeout_ns=self._client.wait_limit_ns, poll_ns=POLL_NS
+                    lambda: len(copy.requests) < len(group), timeout_ns=self._client.wait_limit_ns
                 )
                 self._assign(group, copy)
                 break
@@ -214,7 +214,7 @@ class Playback:
     async def _has_request(self, copy: Copy) -> bool:
         """Wait for a request or the end of the copy. Raises Diverged if neither comes."""
         await self._client.clock.wait_while(
-            lambda: not copy.requests and copy.exit_status is None, timeout_ns=self._hang_ns, poll_ns=POLL_NS
+            lambda: not copy.requests and copy.exit_status is None, timeout_ns=self._hang_ns
         )
         if not copy.requests and copy.exit_status is None:
             raise Diverged(f"it sent no request for {self._hang_ns / NS_PER_S:g} s, and did not end")

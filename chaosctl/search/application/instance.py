@@ -192,9 +192,8 @@ class _Link:
         self.send(Up(next(map(str, self._shared_files()), ""), exit_count, warm_up))
 
     async def take(self) -> QueuedTrial | None:
-        while self._orders.empty():  # noqa: ASYNC110 - a thread fills it.
-            await trio.sleep(0.005)
-        if isinstance(order := self._orders.get(), Finish):
+        order = await trio.to_thread.run_sync(self._orders.get, abandon_on_cancel=True)
+        if isinstance(order, Finish):
             return None
         fault_class: type[FaultTable] = load_class(FAULTS[order.fault["kind"]])
         return QueuedTrial(fault_class.model_validate(order.fault | {"name": order.name}), order.known_causes)
