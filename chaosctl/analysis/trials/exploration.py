@@ -26,12 +26,16 @@ from chaosctl.analysis.trials.causes import Cause, Suspect, group_by_cause, susp
 from chaosctl.analysis.trials.comparison import by_growth, by_presence
 from chaosctl.analysis.trials.excuses import is_among
 from chaosctl.analysis.trials.judge import Judge, Judgement, judge_trials
+from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.support.errors import ExitCode
 
 MAX_ROWS = 12
+
+GAPS_OF_PLAIN_RUNS = ("not-started/", "no-effect/", "incomplete", BUSY_MACHINE)
+"""Prefixes of gaps that any other run would report. In a search, the plan decides which missed trials matter."""
 
 
 def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectTable) -> ApplicationExploration:
@@ -48,6 +52,8 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
     requests = _tried_requests(search, judge.warm_up, judgements)
     tested = [judge.warm_up.request(request.name) for request in requests]
     gaps = [*reasons(UnlabelledTraffic), *_missing_trials(search, judgements), *_unseen_changes(judge, tested)]
+    run_gaps = [gap for number in searching if judged[number][1] for gap in coverage_gaps(runs[number].recording)]
+    gaps += dict.fromkeys(gap.text for gap in run_gaps if not gap.cause.startswith(GAPS_OF_PLAIN_RUNS))
     checks = [check for number in searching for check in _other_checks(runs[number], judged[number][1])]
     tried = sum(not each.trial.missed for each in judgements)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
