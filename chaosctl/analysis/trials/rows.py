@@ -38,6 +38,9 @@ _ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 _FIELD = re.compile(r"[A-Za-z_$@(][A-Za-z_ .)\[\]-]{0,39}\d{0,2}")
 """Any other key of a JSON object is data, such as an ID."""
+_TOKEN = re.compile(
+    r"(?=[\w+-]*\d[\w+-]*\d)[\w+-]{16,}|(?=[\w+-]*[a-z][A-Z])(?![A-Za-z]*(?:Error|Exception))[\w+-]{24,}"
+)
 _STATE = re.compile(r"[A-Za-z][A-Za-z_ -]{0,23}")
 
 Row = Mapping[str, object]
@@ -137,6 +140,10 @@ class Redactor:
             )
             for change in changes
         ]
+
+    def redact_output(self, line: str) -> str:
+        """Return a line of a scenario's output, without what looks like a token, and without long rulers."""
+        return _TOKEN.sub(lambda found: self.digest(found[0]), re.sub(r"([=_-])\1{3,}", r"\1\1\1", line))
 
     def digest(self, text: str) -> str:
         return DIGEST_MARK + blake2b(text.encode(errors="replace"), key=self._key, digest_size=4).hexdigest()

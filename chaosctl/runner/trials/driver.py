@@ -209,7 +209,8 @@ class Trials:
         ):  # The last reading must not judge them again.
             self.application.judged_ids.update(trace.id for trace in trial.traces)
         if not (symptom or trial.missed) and self._may_go_on(trial, copies.steps) and not fault.extra_requests():
-            trial.scenario_output = await copies.finish(injection.replies)
+            output = await copies.finish(injection.replies)
+            trial.scenario_output = output and list(map(self._sampler.redactor.redact_output, output))
 
     def _may_go_on(self, trial: Trial, steps: Sequence[Step]) -> bool:
         """Return whether the scenario has got answers that it expects, or that it gets in the other order."""
