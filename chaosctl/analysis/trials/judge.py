@@ -16,6 +16,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
+from itertools import compress
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -200,7 +201,9 @@ class Judge:
             has_failed = [self.has_failed(first, answer) for answer in trial.answers]
         else:
             racers = [trial.requests, trial.requests[::-1]]
-            orders = [("One after the other", self.samples_of(names, trial.race)) for names in racers]
+            serial = [self.samples_of(names, trial.race) for names in racers]
+            fitting = list(compress(serial, map(_lets_winners_win, serial, (trial.answers, trial.answers[::-1]))))
+            orders = [("One after the other", samples) for samples in fitting or serial]
             has_failed = [self._has_lost_race(trial, position) for position in range(len(trial.answers))]
             for names, has_other_failed in zip(racers, has_failed[::-1], strict=False):
                 alone = self.samples_of(names, "together") if trial.race == "together" else self.samples_of([first])
@@ -335,6 +338,12 @@ def _is_like(answer: Answer, usual: Sequence[Answer]) -> bool:
     """Return whether an answer has a usual status, and the usual shape if there is only one."""
     shapes = {each.shape for each in usual if each.status == answer.status}
     return not answer.is_error and (answer.shape in shapes or len(shapes) > 1)
+
+
+def _lets_winners_win(order: Sequence[Sample], answers: Sequence[Answer]) -> bool:
+    """Return whether an order refuses none of the requests that have succeeded in a race."""
+    pairs = zip(order[0].answers if order else (), answers, strict=False)
+    return all(raced.is_refusal or raced.is_error for usual, raced in pairs if usual.is_refusal)
 
 
 def _is_turned_down(second: Answer, if_first: Sequence[Answer]) -> bool:
