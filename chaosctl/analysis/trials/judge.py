@@ -37,7 +37,7 @@ from chaosctl.analysis.history.trials import (
     WarmedUp,
     WarmUp,
 )
-from chaosctl.analysis.trials.comparison import Comparison, Difference, Mismatch, kind_of
+from chaosctl.analysis.trials.comparison import Comparison, Difference, Kind, Mismatch, kind_of
 from chaosctl.analysis.trials.excuses import Excuses, is_among
 
 LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
@@ -142,13 +142,16 @@ class Judge:
     def own(self, changes: Sequence[Change], requests: frozenset[str]) -> list[Change]:
         """Return the changes that count for these requests, without those of the background and of earlier requests."""
         samples = [sample for sample in self.samples if requests.issuperset(sample.requests)]
-        usual = Counter(kind for each in samples for kind in {kind_of(row) for row in each.changes if row.is_foreign})
+        shared: set[Kind] = set()
+        for name in requests:
+            kinds = [{kind_of(row) for row in each.changes if row.is_foreign} for each in self.samples_of([name])]
+            shared.update(set.intersection(*kinds) if kinds else ())
         own_tables = {change.table for sample in samples for change in sample.changes if not change.is_foreign}
         restless = set(map(kind_of, self.warm_up.idle_changes))
 
         def counts(change: Change) -> bool:
             if change.is_foreign:  # Unless every sample has such a row: then it is shared, and names its first user.
-                return usual[kind_of(change)] == len(samples)
+                return kind_of(change) in shared
             is_others_job = change.table not in own_tables and is_among(change.table, self.warm_up.polled)
             return change.verb == "new" or not is_others_job
 
