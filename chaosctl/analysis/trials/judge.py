@@ -238,9 +238,8 @@ class Judge:
         calls = [(each.table, each.idempotency_key) for each in trial.changes if each.idempotency_key]
         remarks = ["a stub got the same call again, with the same idempotency key"] * (len(set(calls)) < len(calls))
 
-        # Redis shares no transaction with the rest, so it may fit another reference. It may also count each attempt,
-        # and no sample has more than two.
-        for in_redis in (False, True) if len(trial.answers) <= 2 else (False,):
+        # Redis shares no transaction with the rest, so it may fit another reference.
+        for in_redis in (False, True):
             results = []
             for reference in self._references(trial):
                 usual = self.own(reference.changes, names)
