@@ -91,6 +91,7 @@ class Comparison:
         def agree(kind: Kind, measure: Callable[[list[Change]], object]) -> bool:
             return all(measure(sample[kind]) == measure(group[0][kind]) for group in by_kind for sample in group)
 
+        self.values = {(each.table, path, new) for each in changes for path, (_old, new) in each.cells.items()}
         self.unsteady = {kind for kind in set(map(kind_of, changes)) if not agree(kind, len)}
         self.views: dict[tuple[Kind, str], View | None] = {}
         """None for a path that only some samples change."""

@@ -100,7 +100,6 @@ class Excuses:
         is_locked_out = not self.trial.race and len(answers) > 1 and answers[-1].is_refusal
         lasting = {each.table for each in self.trial.changes if not (each.is_foreign or each.expires)}
         has_worked = self.usual and lasting & self.used_tables
-        states = {(each.table, path, new) for each in self.usual for path, (_old, new) in each.cells.items()}
         for change in mismatch.surplus:
             if change.verb != "new" or change.store not in ("table", "redis"):
                 continue
@@ -108,7 +107,7 @@ class Excuses:
                 yield change
             elif is_among(change.table, self.trial.written_after_fault) and not is_locked_out:
                 words = {(change.table, path, seen) for path, seen in self.comparison.seen(change).items()}
-                if any(isinstance(word[2], str) for word in words - states):
+                if any(isinstance(word[2], str) for word in words - self.comparison.values):
                     yield change
 
     def _copies(self, mismatch: Mismatch) -> list[Change]:
