@@ -52,11 +52,11 @@ class Excuses:
 
     def _expiring_keys(self, mismatch: Mismatch) -> Iterator[Change]:
         """A cache or a lock that expires may be there or not. But a counter, such as a rate limit, must win a race."""
-        counters = set()
+        kept = {each.table for each in mismatch.surplus if not each.expires}  # It may have lost its expiry.
         for found, usual in _pairs(mismatch) if self.trial.race else ():
             if all(isinstance(each.cells.get("value", (0, ""))[1], float) for each in (found, usual)):
-                counters.add(found.table)
-        yield from (each for each in mismatch.surplus + mismatch.missing if each.expires and each.table not in counters)
+                kept.add(found.table)
+        yield from (each for each in mismatch.surplus + mismatch.missing if each.expires and each.table not in kept)
 
     def _unfilled_caches(self, mismatch: Mismatch) -> Iterator[Change]:
         """A key may be missing if the request looks for it, and also reads a table from which it can be made again."""
