@@ -297,10 +297,11 @@ class Judge:
 
     def _impossible_answers(self, trial: Trial, remarks: list[str]) -> Symptom | None:
         """Judge a race whose data is right. Add to `remarks` what is harmless."""
+        unrefused = [position for position, answer in enumerate(trial.answers) if not answer.is_refusal]
+        if trial.has_deadlock and any(self._has_lost_race(trial, position) for position in unrefused):
+            title = f"{_how_sent(trial)}: the database found a deadlock, and a client got the error."
+            return Symptom(kind="deadlock", title=title)
         if any(answer.is_error for answer in trial.answers):
-            if trial.has_deadlock:
-                title = f"{_how_sent(trial)}: the database found a deadlock, and a client got the error."
-                return Symptom(kind="deadlock", title=title)
             remarks.append("a race ends with a server error, but the data is right")
             return None
 
