@@ -32,7 +32,10 @@ Kind = tuple[Store, str, str]
 
 def by_difference(old: Cell, new: Cell) -> object:
     """Comes before `by_value`: a shared counter may have the same value in all samples, and drift later."""
-    return ("by", round(new - old, 6)) if isinstance(old, float) and isinstance(new, float) else new
+    if not (isinstance(old, float) and isinstance(new, float)):
+        return new
+    decimals = 15 - len(f"{max(abs(old), abs(new)):.0f}")  # A float has 15 reliable digits.
+    return "by", round(new - old, min(6, max(0, decimals)))
 
 
 def by_value(_old: Cell, new: Cell) -> object:
