@@ -99,7 +99,7 @@ class Judge:
         self.warm_up = warm_up
         self.samples: list[Sample] = []
         self.restarts: dict[str, list[Change]] = {}
-        self._ignore = ignore
+        self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
         self._comparisons: dict[frozenset[str], tuple[int, Comparison]] = {}
 
     def judge(self, trial: Trial) -> Judgement:
@@ -183,6 +183,7 @@ class Judge:
 
     def _without_ignored(self, change: Change) -> Change | None:
         def is_ignored(name: str) -> bool:
+            name = name.replace("[]", "")
             return any(fnmatchcase(name, each) or fnmatchcase(name, f"{each}.*") for each in self._ignore)
 
         if not self._ignore:
