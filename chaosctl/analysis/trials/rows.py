@@ -119,6 +119,7 @@ class Redactor:
     def __init__(self) -> None:
         self._key = secrets.token_bytes(16)
         self._state_columns: set[tuple[str, str]] = set()
+        self._random_columns: set[tuple[str, str]] = set()
 
     def learn(self, samples: Sequence[Sequence[Change]]) -> None:
         """Find the columns with states, in the samples of one request."""
@@ -128,6 +129,11 @@ class Redactor:
             for column, texts in first.items()
             if all(map(_STATE.fullmatch, texts)) and others and all(each[column] == texts for each in others)
         )
+        # Another request may keep tokens in the same column: each of its samples then has a text of its own.
+        self._random_columns.update(
+            column for column in first if others and all(each[column] - first[column] for each in others)
+        )
+        self._state_columns -= self._random_columns
 
     def redact(self, changes: Sequence[Change]) -> list[Change]:
         return [
