@@ -264,6 +264,10 @@ class Sampled(RunnerEvent):
 
     sample: Sample
 
+    def __post_init__(self) -> None:
+        if not 0 < len(self.sample.requests) == len(self.sample.answers):
+            raise ValueError("a sample needs requests, and one answer for each")
+
 
 class RestartSampled(RunnerEvent):
     """A program was killed and started without any request. Many write something then."""
@@ -276,3 +280,10 @@ class TrialEnded(RunnerEvent):
     """A trial has ended, with its waits and probes."""
 
     trial: Trial
+
+    def __post_init__(self) -> None:
+        trial = self.trial
+        if len(trial.requests) != (2 if trial.race else 1) or (trial.race and len(trial.answers) > 2):
+            raise ValueError("a trial has one request, and a race has two with at most two answers")
+        if not isinstance(trial.fault.get("when", {}), dict):
+            raise ValueError("`when` must be a table")

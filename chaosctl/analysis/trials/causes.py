@@ -56,7 +56,7 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
     """Return a trial that went wrong, with its cause."""
     fault = trial.fault
     crashed = str(fault.get("target", ""))
-    ends = [(fault.get("when") or fault).get(end, "") for end in ("from", "to")]
+    ends = [str((fault.get("when") or fault).get(end, "")) for end in ("from", "to")]
     ends.sort(key=lambda service: (warm_up.role_of(service) in ("server", "stub"), service))
     link = " between {} and {}".format(*ends) if all(ends) else ""
     # "POST /pay #2" is the same code as "POST /pay".

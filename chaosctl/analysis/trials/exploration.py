@@ -161,7 +161,7 @@ def _finding(cause: Cause, group: list[Suspect], repeated: Mapping[str, Suspect 
         title=symptom.title,
         verdict="fail" if not symptom.doubt and (confirmed or needs_no_repetition) else "unknown",
         cause=str(cause),
-        requests=sorted({each.fault[key] for each in group for key in ("request", "with") if key in each.fault}),
+        requests=sorted({str(each.fault[key]) for each in group for key in ("request", "with") if key in each.fault}),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
         details=details,
         subjects=symptom.subjects,
@@ -209,7 +209,7 @@ def _tried_requests(search: Search, warm_up: WarmUp, judgements: list[Judgement]
     trials = {each.trial.name: each.trial for each in judgements}
     planned = set()
     for entry in search.plan:
-        for name in rows.keys() & {entry.fault.get("request"), entry.fault.get("with")}:
+        for name in rows.keys() & {str(entry.fault.get(key)) for key in ("request", "with")}:
             planned.add(name)
             if (trial := trials.get(entry.name)) is None:
                 rows[name].left += 1

@@ -233,16 +233,19 @@ class Judge:
             return Symptom(kind="wiped", title=title, subjects=wiped), []
         if any(self.warm_up.request(name).has_outcomes for name in names):
             return None, []
+        references = list(self._references(trial))
+        if not any(each.wording for each in references):
+            return Symptom(kind="lost", title=f"{_how_sent(trial)}: it has no samples.", doubt="They are lost."), []
         comparison = self.comparison(trial.requests)
         found = self.own(trial.changes, names)
-        restart = self.own(self.restarts.get(trial.fault.get("target", ""), []), names)
+        restart = self.own(self.restarts.get(str(trial.fault.get("target")), []), names)
         calls = [(each.table, each.idempotency_key) for each in trial.changes if each.idempotency_key]
         remarks = ["a stub got the same call again, with the same idempotency key"] * (len(set(calls)) < len(calls))
 
         # Redis shares no transaction with the rest, so it may fit another reference.
         for in_redis in (False, True):
             results = []
-            for reference in self._references(trial):
+            for reference in references:
                 usual = self.own(reference.changes, names)
                 ours, theirs = (
                     [each for each in side if (each.store == "redis") == in_redis] for side in (found, usual)
@@ -253,8 +256,6 @@ class Judge:
                 # "It changes nothing" would not show a reader what is missing.
                 rank = mismatch.size > 0, not reference.wording and mismatch.size > 0, mismatch.size, len(notes)
                 results.append((rank, mismatch, notes, reference.wording, usual))
-            if not results:
-                break
             _rank, mismatch, notes, wording, usual = min(results, key=lambda result: result[0])
             if mismatch.size:
                 return self._wrong_changes(trial, comparison.differences(mismatch, usual), wording), []
@@ -293,7 +294,10 @@ class Judge:
         is_repeated = trial.race == "twice" or (trial.race is None and len(trial.answers) > 1)
         if is_repeated and not self.warm_up.request(trial.requests[0]).is_idempotent:
             return None
-        symptoms = [_wrong_effects(trace, self.warm_up.contracts[trace.operation]) for trace in trial.traces]
+        contracts = self.warm_up.contracts
+        symptoms = [
+            _wrong_effects(each, contracts[each.operation]) for each in trial.traces if each.operation in contracts
+        ]
         return min(filter(None, symptoms), key=lambda symptom: symptom.may_heal, default=None)
 
     def _impossible_answers(self, trial: Trial, remarks: list[str]) -> Symptom | None:
@@ -376,7 +380,7 @@ def _how_sent(trial: Trial) -> str:
 
 def _wrong_effects(trace: TracedId, contract: Contract) -> Symptom | None:
     details = ["Found {}.".format(", ".join(f"{count} x {effect}" for effect, count in trace.counts.items()))]
-    if repeated := contract.repeated_effects(trace.counts):
+    if repeated := contract.repeated_effects(Counter(trace.counts)):
         count = trace.counts[repeated[0]]
         title = f'"{repeated[0]}" happened {"twice" if count == 2 else f"{count} times"}.'
         return Symptom(kind="doubled", title=title, details=details, subjects=repeated, is_traced=True)
@@ -410,7 +414,7 @@ def _outage(trial: Trial) -> Symptom | None:
 def _hang(trial: Trial) -> Symptom | None:
     if not trial.hung_s:
         return None
-    program, stub = (trial.fault["when"].get(end, "a service") for end in ("to", "from"))
+    program, stub = (str(trial.fault.get("when", {}).get(end, "a service")) for end in ("to", "from"))
     title = f"{trial.requests[0]}: {program} still waited for {stub} after {trial.hung_s:.0f} s. It needs a timeout."
     return Symptom(kind="hangs", title=title, subjects=[stub])
 
