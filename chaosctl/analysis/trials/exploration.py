@@ -122,6 +122,8 @@ def _findings(
                 repeated[trial.name] = suspect or repeated.get(trial.name)
             elif suspect and not search.runs[number].repeats:
                 suspects.append(suspect)
+    names = {suspect.name for suspect in suspects}
+    suspects += [again for again in repeated.values() if again and again.name not in names]
 
     # A repetition gets the whole wait, so it shows best what is wrong. Trials that got less follow it.
     shown: list[Suspect] = []
@@ -130,7 +132,8 @@ def _findings(
         for suspect in group:
             is_same = again and again.cause.name == suspect.cause.name
             if again and suspect.name == again.name:
-                shown.append(replace(again, cause=suspect.cause) if is_same and len(group) > 1 else again)
+                is_known = is_same and again.cause.subjects <= suspect.cause.subjects
+                shown.append(replace(again, cause=suspect.cause) if is_known and len(group) > 1 else again)
             elif not (again and suspect.is_cut_short and not is_same):
                 shown.append(suspect)
 
