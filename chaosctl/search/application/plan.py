@@ -156,7 +156,8 @@ class _Planner:
         has_begun = set()
         for message in self.messages:
             program = self._program_of(message)
-            if message in self._commits and program in has_begun:
+            is_commit = message.commits and not (message.is_answer or message.is_delivery)
+            if is_commit and message.nth <= 2 and program in has_begun:  # A loop needs only its first gap.
                 yield message
             if message.is_delivery or message.commits:
                 has_begun.add(program)
