@@ -13,7 +13,7 @@ import re
 import pytest
 from rich.console import Console
 
-from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, ApplicationExploration, Finding
+from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, ApplicationExploration, Finding, TriedRequest
 from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.request_flow import request_flow, trial_flow
 from chaosctl.reports.ci import markdown
@@ -96,7 +96,7 @@ def test_id_from_the_answer_belongs_to_the_same_request(request_id):
 
 
 def add_trial(run, messages, **fields):
-    trial = {"fault": "f", "request": "order", "key": "A", "messages": [row.id for row in messages]} | fields
+    trial = {"name": "f", "requests": ["order"], "key": "A", "messages": [row.id for row in messages]} | fields
     return run.event(900, "runner", "trial_ended", role="runner", trial=trial)
 
 
@@ -112,10 +112,9 @@ def test_a_race_has_a_lifeline_per_request_and_folds_the_reads_that_do_not_matte
     run.message(185, "api", "db", type="COMMIT", commits=True, connection=2, exchange=1)
     second_messages = [row.id for row in run.messages[-2:]]
     run.message(195, "api", "db", type="COMMIT", commits=True, connection=1, exchange=1)
-    symptom = {"kind": "race", "title": "", "subjects": ["stock"]}
-    add_trial(run, run.messages, second_messages=second_messages, symptom=symptom)
+    add_trial(run, run.messages, second_messages=second_messages)
 
-    steps = [row.step for row in diagram_of_request(trial_flow(run.recording, 0)).rows()]
+    steps = [row.step for row in diagram_of_request(trial_flow(run.recording, 0, ["stock"])).rows()]
     assert [f"{step.senders[0]}: {step.text}" for step in steps] == [
         "client: order",
         "first: 9 reads",
@@ -161,18 +160,21 @@ def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(st
     recording = paid_twice()
     run = store(add_trial(recording, recording.messages), {"verdict": "pass"})
     texts = dict.fromkeys(("title", "cause", "file"), HOSTILE_TEXT)
+    lists = {name: [HOSTILE_TEXT] * 2 for name in ("requests", "faults", "details", "subjects")}
     exploration = ApplicationExploration(
         **dict.fromkeys(("experiment", "folder", "why"), HOSTILE_TEXT),
-        **dict.fromkeys(("requests", "planned", "tried", "first_finding_s", "search_s", "wall_s"), 2),
+        **dict.fromkeys(("workers", "planned", "tried", "first_finding_s", "search_s", "wall_s"), 2),
         verdict="fail",
         expected="pass",
         exit_code=1,
         is_interrupted=False,
-        findings=[Finding(verdict="fail", faults=[HOSTILE_TEXT] * 2, details=[HOSTILE_TEXT], trial=0, **texts)] * 2,
+        requests=[TriedRequest(name=HOSTILE_TEXT, faults=2)],
+        findings=[Finding(verdict="fail", rows=[(HOSTILE_TEXT,) * 3] * 2, trial=0, **texts, **lists)] * 2,
         accepted=[HOSTILE_TEXT],
         remarks=[HOSTILE_TEXT],
         gaps=[HOSTILE_TEXT],
-        not_tested=[],
+        not_tested=[HOSTILE_TEXT],
+        not_compared={HOSTILE_TEXT: [HOSTILE_TEXT]},
     )
     write_json(run.folder / EXPLORATION_FILE, exploration)
 

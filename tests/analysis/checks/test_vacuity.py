@@ -106,7 +106,7 @@ def test_an_inconclusive_run_has_one_reason(make_run, reason):
 
 def test_the_request_of_a_trial_may_take_long_to_reach_its_fault():
     recording = _steady_run(until_ms=400).call("propose", 400, None).fault(FAULT_START_MS, FAULT_END_MS).recording()
-    trial = {"fault": "reset", "request": "propose", "key": "A"}
+    trial = {"name": "reset", "requests": ["propose"]}
     ended = EventRow(time=FAULT_END_MS * MS, node="runner", role="runner", event="trial_ended", fields={"trial": trial})
     recording.events.append(ended)
     assert reasons_for_unknown(recording) == []
