@@ -66,7 +66,7 @@ violations: $(VENV)/.developer  ## Check that every broken variant and mutant fa
 	$(BIN)/python -m tests.mutants.first_violation --check $(BLIND)
 
 .PHONY: mutation
-mutation: $(VENV)/.developer  ## Count random mutations of the patterns that go undetected (MUTANTS="--seed 7 --count 100").
+mutation: $(VENV)/.developer  ## Count random mutations of the patterns and the judge that go undetected (MUTANTS="--subject judge --count 100").
 	$(BIN)/python -m tests.mutants.mutation $(MUTANTS)
 
 browser:  ## Install Chromium on Debian. Without it, the tests of HTML reports are skipped.

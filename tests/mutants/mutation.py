@@ -1,4 +1,4 @@
-"""Mutation testing of the patterns: `make mutation` reports the random changes that no experiment notices.
+"""Mutation testing of the patterns and the judge: `make mutation` reports the random changes that no test notices.
 
 A *mutant* is a pattern with one change from `operators.py`. A seed chooses the mutants. Each runs until something
 fails, and *survives* if nothing does:
@@ -9,6 +9,8 @@ fails, and *survives* if nothing does:
 4. The schedules that are aimed at other bugs (`hunt.py`).
 5. More seeds of the soak.
 6. The single faults of `chaosctl explore`.
+
+A mutant of the judge of trials must fail one of its unit tests (`judge.py`). It has a score of its own.
 """
 
 import argparse
@@ -32,6 +34,7 @@ from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.support.errors import RunError
 from tests.conftest import EXPERIMENTS
+from tests.mutants import judge
 from tests.mutants.equivalent import EQUIVALENT
 from tests.mutants.hunt import SOAKS, aimed_schedules
 from tests.mutants.mutant import build_pattern, modules_of, pattern_replaced, source_of
@@ -46,7 +49,7 @@ DETECTING_UNKNOWN_REASONS = ("A bug in chaosctl ended", "chaosctl ended the simu
 
 @dataclass(frozen=True)
 class GeneratedMutant:
-    """A change of one module, which the tests of any of `patterns` must notice."""
+    """A change of one module, which the tests of any of `patterns` must notice. The judge has no patterns."""
 
     module: str
     patterns: tuple[str, ...]
@@ -72,7 +75,21 @@ class MutationJob:
 def main() -> None:
     """Choose mutants, run them, and print which survived. Exits with an error if a mutant could not be judged."""
     options = _parse_arguments()
-    chosen = _choose(options.seed, options.count, options.only)
+    errors = 0
+    if options.subject != "judge":
+        errors += _score("the patterns", generate_mutants(), options)
+    if options.subject != "patterns":
+        if failure := judge.first_failure({}):  # Every mutant would count as found.
+            raise SystemExit(f"The judge fails without any change: {failure}")
+        errors += _score("the judge", generate_judge_mutants(), options)
+    if errors:
+        raise SystemExit(f"{errors} mutants could not be judged")
+
+
+def _score(subject: str, mutants: list[GeneratedMutant], options: argparse.Namespace) -> int:
+    """Run a sample of these mutants, print the result, and return how many could not be judged."""
+    shuffled = Random(options.seed).sample(mutants, len(mutants))
+    chosen = [mutant for mutant in shuffled if options.only in mutant.description][: options.count]
     equivalent = [mutant for mutant in chosen if mutant.description in EQUIVALENT]
     jobs = [MutationJob(mutant, options.seeds, options.schedules) for mutant in chosen if mutant not in equivalent]
 
@@ -90,9 +107,8 @@ def main() -> None:
     for mutant in equivalent:
         print(f"equivalent  {mutant.description}\n          {EQUIVALENT[mutant.description]}")
     share = counts["found"] / max(1, len(jobs))
-    print(f"{counts['found']} of {len(jobs)} mutants found, {share:.0%}; {len(equivalent)} are equivalent")
-    if counts["ERROR"]:
-        raise SystemExit(f"{counts['ERROR']} mutants could not be judged")
+    print(f"{counts['found']} of {len(jobs)} mutants of {subject} found, {share:.0%}; {len(equivalent)} are equivalent")
+    return counts["ERROR"]
 
 
 def generate_mutants() -> list[GeneratedMutant]:
@@ -113,10 +129,17 @@ def generate_mutants() -> list[GeneratedMutant]:
     return all_mutants
 
 
+def generate_judge_mutants() -> list[GeneratedMutant]:
+    """Return every mutant of the judge of trials."""
+    return [GeneratedMutant(name, (), change) for name in judge.MODULES for change in possible_changes(source_of(name))]
+
+
 def first_detection(job: MutationJob) -> str | None:
     """Describe the first run that detects a mutant, or return None if it survives."""
     mutant = job.mutant
     changed = {mutant.module: mutant.change.apply_to(source_of(mutant.module))}
+    if mutant.module in judge.MODULES:
+        return judge.first_failure(changed)
     load_with_durations.cache_clear()  # It has the pattern of the last job.
     for name in mutant.patterns:
         try:
@@ -127,14 +150,6 @@ def first_detection(job: MutationJob) -> str | None:
             if detection := next(_detections(name, job), None):
                 return detection
     return None
-
-
-def _choose(seed: int, count: int, only: str) -> list[GeneratedMutant]:
-    """Return up to `count` random mutants whose description contains `only`."""
-    all_mutants = generate_mutants()
-    shuffled = Random(seed).sample(all_mutants, len(all_mutants))
-    matching = [mutant for mutant in shuffled if only in mutant.description]
-    return matching[:count]
 
 
 def _detections(pattern: str, job: MutationJob) -> Iterator[str]:
@@ -237,8 +252,9 @@ def _one_line(code: str) -> str:
 
 def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("--subject", choices=["patterns", "judge"], help="what to mutate (default: both)")
     parser.add_argument("--seed", type=int, default=1, help="chooses the mutants (default %(default)s)")
-    parser.add_argument("--count", type=int, default=50, help="number of mutants (default %(default)s)")
+    parser.add_argument("--count", type=int, default=50, help="mutants per subject (default %(default)s)")
     parser.add_argument("--seeds", type=int, default=40, help="soak seeds per mutant (default %(default)s)")
     parser.add_argument("--schedules", type=int, default=100, help="schedules to explore (default %(default)s)")
     parser.add_argument("--only", default="", help="only mutants whose description contains this text")
