@@ -9,10 +9,11 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple, TypeVar
 
 from chaosctl.experiment.compose.project import ComposeService
-from chaosctl.experiment.compose.servers import stores_data
+from chaosctl.experiment.compose.servers import SERVER_IMAGES, stores_data
 from chaosctl.experiment.values import TomlTable
 
 OTHER_PROTOCOL_PORTS = {22, 25, 443, 465, 587, 1025, 1433, 1883, 2181, 4222, 8443, 9092, 11211, 27017, 50051}
+OTHER_PROTOCOL_PORTS |= {image.port for image in SERVER_IMAGES.values()}
 """Ports that speak no plain HTTP: those of mail, TLS, brokers and databases."""
 
 DEBUGGER_PORTS = {2345, 5005, 5678, 9229, 35729}
