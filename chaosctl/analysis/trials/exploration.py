@@ -12,7 +12,7 @@ not, such as a trial for which no time was left.
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Literal
+from typing import Literal, get_args
 
 from msgspec.structs import replace
 
@@ -29,7 +29,7 @@ from chaosctl.analysis.trials.judge import Judge, Judgement, judge_trials
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
-from chaosctl.experiment.model import ExpectTable
+from chaosctl.experiment.model import ExpectTable, Race
 from chaosctl.support.errors import ExitCode
 
 MAX_ROWS = 12
@@ -258,6 +258,9 @@ def _unseen_changes(judge: Judge, tested: list[KnownRequest]) -> Iterator[str]:
         yield "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
         return
     for request in tested:
+        varying = judge.comparison([request.name]).unsteady if not request.has_outcomes else ()
+        for name in sorted(table for store, table, _verb in varying if store in ("call", "mail")):
+            yield f"{request.name} calls {name} more or less often even without a fault. To allow that, use `ignore`."
         for table in filter(lambda table: is_among(table, warm_up.too_large), sorted(request.writes)):
             yield f"{request.name} writes to {table}, which is too large to compare."
     for request in blind:
@@ -284,7 +287,11 @@ def _not_compared(judges: list[Judge], tested: list[KnownRequest], ignore: Seque
                 continue
             if not _compared_changes(judge, request):
                 names["Requests without a change that could be compared"].add(request.name)
-            names["Tables whose number of changes varies"].update(table for _, table, _ in comparison.unsteady)
+            for race in (None, *get_args(Race)):
+                unsteady = judge.comparison(
+                    [request.name, *(request.neighbours if race == "together" else ())], race
+                ).unsteady
+                names["Tables whose number of changes varies"].update(table for _, table, _ in unsteady)
             names["Values that vary without a fault, such as IDs"].update(
                 f"{kind[1]}.{path}"
                 for (kind, path), view in comparison.views.items()

@@ -100,7 +100,7 @@ class Judge:
         self.samples: list[Sample] = []
         self.restarts: dict[str, list[Change]] = {}
         self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
-        self._comparisons: dict[frozenset[str], tuple[int, Comparison]] = {}
+        self._comparisons: dict[tuple[frozenset[str], str | None], tuple[int, Comparison]] = {}
 
     def judge(self, trial: Trial) -> Judgement:
         if trial.missed or trial.fault.get("burst") or not trial.answers:  # A burst tests only the recovery.
@@ -130,14 +130,18 @@ class Judge:
         """Return whether an answer is not the usual one."""
         return not _is_like(answer, [sample.answers[0] for sample in self.samples_of([request])])
 
-    def comparison(self, requests: Sequence[str]) -> Comparison:
-        """Return how the changes of these requests are compared."""
+    def comparison(self, requests: Sequence[str], race: str | None = None) -> Comparison:
+        """Return how the changes of these requests are compared, if they are sent once or in this way.
+
+        Only those samples count. A bug may show by chance in a sample, which must not blind all other trials.
+        """
         names = frozenset(requests)
-        if self._comparisons.get(names, (-1,))[0] != len(self.samples):
-            orders = {(tuple(each.requests), each.race) for each in self.samples if names.issuperset(each.requests)}
+        if self._comparisons.get((names, race), (-1,))[0] != len(self.samples):
+            samples = [each for each in self.samples if names.issuperset(each.requests) and each.race in (None, race)]
+            orders = {(tuple(each.requests), each.race) for each in samples}
             groups = [[self.own(each.changes, names) for each in self.samples_of(*order)] for order in orders]
-            self._comparisons[names] = len(self.samples), Comparison(groups)
-        return self._comparisons[names][1]
+            self._comparisons[names, race] = len(self.samples), Comparison(groups)
+        return self._comparisons[names, race][1]
 
     def own(self, changes: Sequence[Change], requests: frozenset[str]) -> list[Change]:
         """Return the changes that count for these requests, without those of the background and of earlier requests."""
@@ -236,7 +240,7 @@ class Judge:
         references = list(self._references(trial))
         if not any(each.wording for each in references):
             return Symptom(kind="lost", title=f"{_how_sent(trial)}: it has no samples.", doubt="They are lost."), []
-        comparison = self.comparison(trial.requests)
+        comparison = self.comparison(trial.requests, trial.race or ("twice" if len(trial.answers) > 1 else None))
         found = self.own(trial.changes, names)
         restart = self.own(self.restarts.get(str(trial.fault.get("target")), []), names)
         calls = [(each.table, each.idempotency_key) for each in trial.changes if each.idempotency_key]

@@ -627,3 +627,9 @@ ODD = {
 @pytest.mark.parametrize("run", ODD.values(), ids=ODD)
 def test_odd_record_neither_raises_nor_passes(run):
     assert run.judgement().symptom
+
+
+def test_a_bug_that_shows_by_chance_in_a_sample_of_two_requests_blinds_no_other_trial():
+    noisy = app([mail(to="a")]).twice(lambda number: [mail(to="a")] * (3 if number == 0 else 2))
+    assert noisy.fault([mail(to="a")] * 2, fault=DELAY).verdict() == "doubled: smtp"
+    assert noisy.fault([mail(to="a")] * 3, ERROR, OK, fault=DELAY).verdict() == "pass"
