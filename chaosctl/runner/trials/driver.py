@@ -114,7 +114,8 @@ class Trials:
                 MAX_OUTCOME_ATTEMPTS if self._judge.warm_up.request(fault.request or "").has_outcomes else 2
             ):
                 trial = await self._try(fault.model_copy(update={"count": None}), known_causes)
-                if not trial.missed or trial.is_serialized or trial.outage:
+                # A request that overtakes another may take another path, and would do so again.
+                if not trial.missed or trial.is_serialized or trial.outage or trial.race == "together":
                     break
             self.application.journal.event(TrialEnded, trial=trial)
             judgement = self._judge.judge(trial)
