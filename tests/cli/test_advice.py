@@ -31,6 +31,7 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/baseline_text.py": "run report sweep",
     "reports/searches/compare_text.py": "compare",
     "reports/searches/explore_text.py": "explore",
+    "reports/searches/findings_text.py": "explore report check",
     "reports/searches/sweep_text.py": "sweep",
     "search/application/": "explore",
     "search/pool/dask.py": "sweep explore compare",
