@@ -118,9 +118,10 @@ FROM server
         ({"image": "our/store"}, "postgresql"),
     ],
 )
-def test_a_server_is_recognised_by_what_its_image_runs(server, kind):
+def test_a_server_is_recognised_by_what_its_image_runs(server, kind, request):
     Path("Dockerfile").write_text(STAGES)
     docker("tag", "postgres:15", "our/store")
+    request.addfinalizer(lambda: docker("rmi", "our/store"))
     project = read_project([write_project({"db": server})], {})
 
     assert kind_of(project.services["db"], project) == kind
