@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import blake2b
+from math import fsum
 
 from msgspec.structs import replace
 
@@ -76,10 +77,13 @@ class Flattener:
         for column, value in row.items():
             for path, leaf in self._leaves(column, value, depth=0):
                 leaves[path].append(leaf)
-        return {
-            path: " ".join(sorted(map(str, found))) if "[]" in path or ".*" in path else found[0]
-            for path, found in leaves.items()
-        }
+        cells: dict[str, Cell] = {path: found[0] for path, found in leaves.items()}
+        for path, found in leaves.items():
+            if "[]" in path or ".*" in path:
+                cells[path] = " ".join(sorted(map(str, found)))
+                if numbers := [leaf for leaf in found if isinstance(leaf, float)]:
+                    cells[f"{path}.sum"] = fsum(numbers)  # Only a number shows by how much a shared count has moved.
+        return cells
 
     def without_ids(self, text: str, symbol: str = ID) -> str:
         return _ANY_ID.sub(lambda found: symbol if found[0] in self.all_ids else found[0], text)
