@@ -114,8 +114,24 @@ def lost_update(column, start, *steps):
     }
 
 
+def lost_in_json(place, make):
+    """Like `lost_update`, for a shared count in the document that `make` returns."""
+
+    def sold(old, count):
+        return [changed("t", doc=(make(old), make(old - count)))]
+
+    run = app(lambda n: sold(90 - n, 1)).twice(lambda n: sold(80 - 2 * n, 2))
+    return {
+        f"a count {place} is right": (run.race(sold(50, 2)), "pass"),
+        f"a count {place} loses an update": (run.race(sold(50, 1)), "race: t"),
+    }
+
+
 COUNTS = (
-    lost_update("balance", 100, -10, +10)
+    lost_in_json("in an object", lambda count: {"left": count})
+    | lost_in_json("in an array", lambda count: [{"left": 7}, {"left": count}])
+    | lost_in_json("under a key that is data", lambda count: {"1001": 7, "1002": count})
+    | lost_update("balance", 100, -10, +10)
     | lost_update("position", 3, 1)
     | lost_update("entries", 3, 1)
     | lost_update("bytes", 5 * 10**9, 1)
@@ -411,6 +427,8 @@ EXCUSES = {
     ),
     "it excuses no loss": (receipts(may_repeat=True).fault([PAYMENT]), "lost: receipt, receipts"),
     "a job counts its retry": (QUEUE.fault([job(tries=2, error="reset"), PAYMENT]), "remark"),
+    "a job counts its first retry": (app([job(tries=0)], polled=["jobs"]).fault([job(tries=1)]), "remark"),
+    "a job begins to count": (app([job(tries=None)], polled=["jobs"]).fault([job(tries=1)]), "remark"),
     "a job counts without a fault": (QUEUE.fault([job(tries=2), PAYMENT], fault=DELAY), "doubled: jobs"),
     "a job counts less": (QUEUE.fault([job(tries=0), PAYMENT]), "lost: jobs"),
     "a job has failed": (QUEUE.fault([job(tries=2, state="dead"), PAYMENT]), "lost: jobs"),

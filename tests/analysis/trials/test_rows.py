@@ -146,5 +146,12 @@ def test_redaction_keeps_what_the_judge_compares():
     assert [value for _, value in first.values()] == [5, "true", "<id>", "<time>", "POST /charges"]
 
 
+def test_output_of_a_scenario_keeps_its_assertion_and_loses_its_tokens():
+    line = "E  AssertionError: expected 4 in test_two_admins_step_down"
+    assert Redactor().redact_output(line) == line
+    for token in (UUID, "9f86d081884c7d659a2feaa0", "".join(TOKENS)):
+        assert token[:8] not in Redactor().redact_output(f"{line} {token}")
+
+
 def test_digests_of_two_searches_differ_so_that_nobody_can_try_passwords():
     assert Redactor().digest("hunter22") != Redactor().digest("hunter22")
