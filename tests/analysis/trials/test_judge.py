@@ -429,6 +429,7 @@ EXCUSES = {
     "a job counts its retry": (QUEUE.fault([job(tries=2, error="reset"), PAYMENT]), "remark"),
     "a job counts its first retry": (app([job(tries=0)], polled=["jobs"]).fault([job(tries=1)]), "remark"),
     "a job begins to count": (app([job(tries=None)], polled=["jobs"]).fault([job(tries=1)]), "remark"),
+    "a job has a 0 where none is usual": (app([job(tries=None)], polled=["jobs"]).fault([job(tries=0)]), "lost: jobs"),
     "a job counts without a fault": (QUEUE.fault([job(tries=2), PAYMENT], fault=DELAY), "doubled: jobs"),
     "a job counts less": (QUEUE.fault([job(tries=0), PAYMENT]), "lost: jobs"),
     "a job has failed": (QUEUE.fault([job(tries=2, state="dead"), PAYMENT]), "lost: jobs"),
