@@ -103,8 +103,16 @@ class Comparison:
 
     def seen(self, change: Change) -> dict[str, object]:
         """Return the cells of a change as they are compared."""
-        views = {path: self.views.get((kind_of(change), path), by_presence) for path in change.cells}
-        return {path: view(*change.cells[path]) for path, view in views.items() if view}
+        kind = kind_of(change)
+        cells = {self._known_path(kind, path): pair for path, pair in change.cells.items()}
+        views = {path: self.views.get((kind, path), by_presence) for path in cells}
+        return {path: view(*cells[path]) for path, view in views.items() if view}
+
+    def _known_path(self, kind: Kind, path: str) -> str:
+        """Return the path of the samples for one with a random key that happens to look like the name of a field."""
+        names = path.split(".")
+        others = (".".join([*names[:position], "*", *names[position + 1 :]]) for position in range(1, len(names)))
+        return next((each for each in (path, *others) if (kind, each) in self.views), path)
 
     def compared(self, changes: Iterable[Change]) -> list[Change]:
         steady = (change for change in changes if kind_of(change) not in self.unsteady)

@@ -652,3 +652,9 @@ def test_a_bug_that_shows_by_chance_in_a_sample_of_two_requests_blinds_no_other_
     noisy = app([mail(to="a")]).twice(lambda number: [mail(to="a")] * (3 if number == 0 else 2))
     assert noisy.fault([mail(to="a")] * 2, fault=DELAY).verdict() == "doubled: smtp"
     assert noisy.fault([mail(to="a")] * 3, ERROR, OK, fault=DELAY).verdict() == "pass"
+
+
+def test_a_random_key_without_a_digit_is_compared_like_those_of_the_samples():
+    run = app(lambda number: [new("objects", acl={f"k{number}Zx9Q": {"read": True}})])
+    assert run.fault([new("objects", acl={"kPZxwQ": {"read": True}})]).verdict() == "pass"
+    assert run.fault([new("objects", acl={"kPZxwQ": {"read": False}})]).verdict() == "lost: objects"
