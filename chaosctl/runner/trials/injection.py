@@ -178,6 +178,10 @@ class Injection:
                 await self._wait_for_second(replies, held_ns)
             during_hold = self._client.activity_since(held_ns)
             has_overlapped = SECOND in replies or any(each.connection and each.is_delivered for each in during_hold)
+            # On a shared connection, a write of the second request cannot overtake the one that is held.
+            held = {each.connection for each in self._client.messages_since(self.since_ns) if each.hold}
+            stuck = [each for each in during_hold if each.connection in held and not (each.is_delivered or each.hold)]
+            has_overlapped &= all(each.is_answer for each in stuck)
             released_ns = self._clock.now_ns()
             is_released.set()
             self._schedule.end_hold(self._planned)
@@ -189,7 +193,7 @@ class Injection:
         is_answer_held = any(each.hold and each.is_answer for each in self._client.messages_since(self.since_ns))
         has_overlapped |= is_answer_held and any(each.reads and not each.writes for each in later[:1])
         if self._has_begun and not has_overlapped:
-            self.trial.missed = "the second request waited inside the program until the first went on"
+            self.trial.missed = "the second request waited for the first, inside the program or on its connection"
             self.trial.is_serialized = True
         if SECOND in replies and replies[SECOND].row.time > released_ns:
             # A pool may give the second request's connections to the first, but only after they are free again.
