@@ -13,6 +13,7 @@ import struct
 from collections.abc import Iterator, Mapping, Set
 from contextlib import closing, suppress
 from ipaddress import ip_address
+from itertools import count
 from typing import NamedTuple
 
 import trio
@@ -30,6 +31,8 @@ from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table
 
 POLL_S = 0.3
+MAX_POLL_S = 2.0
+"""Most connections begin with their program, or come again. So we look less often as a run goes on."""
 
 SYSTEM_SOCKETS = ("/dev/log", "/run/systemd/", "/run/dbus/", "/run/nscd/", "/var/run/nscd/", "/var/lib/sss/")
 """The C library uses these for logs and names. They hold no data of an application."""
@@ -54,8 +57,8 @@ async def watch_for_direct_connections(loopback: Loopback, node_by_inside_port: 
     # Not the proxy's `SocketOwners`. Each first searches the processes that it found last, and this one mostly finds
     # adapters, which connect to their node directly.
     with closing(SocketOwners(run.root_pids, loopback)) as owners:
-        while True:
-            await trio.sleep(POLL_S)
+        for pause_s in _pauses_s():
+            await trio.sleep(pause_s)
             table = await trio.to_thread.run_sync(loopback.tcp_table)
             rows = set(row_pattern.findall(table))
             new_rows = rows - previous_rows
@@ -79,10 +82,14 @@ async def watch_for_outside_connections(
         closing(SocketOwners(root_pids, loopback)) as owners,
         closing(_OutsideConnections(loopback, owners, known_ports)) as connections,
     ):
-        while True:
-            await trio.sleep(POLL_S)
+        for pause_s in _pauses_s():
+            await trio.sleep(pause_s)
             for node, address in await trio.to_thread.run_sync(connections.find_new):
                 labeller.saw_bypass(node, address)
+
+
+def _pauses_s() -> Iterator[float]:
+    return (min(MAX_POLL_S, POLL_S * max(1, (number / 20) ** 2)) for number in count())
 
 
 class _Connection(NamedTuple):
