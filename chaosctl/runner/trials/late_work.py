@@ -5,7 +5,8 @@ nothing has changed for long enough. Work is *pending* if a queue has grown, or 
 
     so far                          long enough
     right, but work is pending      the `settle` time, because that work may repeat something
-    work is missing                 `expect.deadline`. Without one: `recovery_timeout` if work is pending, else `settle`
+    work is missing                 `expect.deadline`. Without one: `recovery_timeout` if work is pending or
+                                    the table is polled, and else the `settle` time
     wrong in another way            the `settle` time
 
 One bug often makes dozens of trials wait. So a search gives each cause that time only once.
@@ -15,6 +16,7 @@ from collections.abc import Iterator
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.analysis.trials.causes import suspect_of
+from chaosctl.analysis.trials.excuses import is_among
 from chaosctl.analysis.trials.judge import Symptom
 from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
 from chaosctl.analysis.verdict.machine import lost_to_delays_ns
@@ -23,7 +25,7 @@ from chaosctl.runner.trials.samples import AFTERMATH_NS, Sampler
 from chaosctl.support.units import NS_PER_S, to_ns
 
 UNDECLARED_SETTLE_FACTOR = 3
-"""Without `[expect.pending]`, missing work gets this many times the `settle` time: a program may retry from memory."""
+"""Without `[expect.pending]`, a program that works in the background gets this many times the `settle` time."""
 
 
 class LateWork:
@@ -87,9 +89,15 @@ class LateWork:
             return timeout_ns if self._trial.pending and self._expect.pending else settle_ns
         if self._expect.deadline:
             return to_ns(self._expect.deadline)
-        if self._trial.pending:
+        if self._expect.pending:
+            return timeout_ns if self._trial.pending else settle_ns
+        # A sweeper may finish what a request has left, although that request never needs it without a fault.
+        warm_up = self._sampler.judge.warm_up
+        if self._trial.pending or (
+            not self._trial.race and any(is_among(each, warm_up.polled) for each in symptom.subjects)
+        ):
             return timeout_ns
-        return settle_ns if self._expect.pending or not self._is_async else UNDECLARED_SETTLE_FACTOR * settle_ns
+        return UNDECLARED_SETTLE_FACTOR * settle_ns if self._is_async or warm_up.polls else settle_ns
 
     def _signs_of_pending_work(self, backlog: dict[str, float], symptom: Symptom | None) -> Iterator[str]:
         if symptom and symptom.may_heal and self._expect.deadline:
