@@ -124,7 +124,7 @@ def run(
 def explore(
     application: str | PathLike[str],
     *,
-    only: Sequence[str] = (),
+    only: str | Sequence[str] = (),
     seconds: float | None = None,
     workers: int | None = None,
     overrides: Mapping[str, object] | None = None,
@@ -138,7 +138,9 @@ def explore(
     Raises BadInput if the file is invalid, and another ChaosctlError if the application fails without faults.
     """
     set_arguments = [f"{key}={toml_text(value)}" for key, value in (overrides or {}).items()]
-    options = ExploreOptions(seconds=seconds, only=tuple(only), workers=workers)
+    if workers is not None and workers < 1:
+        raise BadInput("workers: must be at least 1.")
+    options = ExploreOptions(seconds=seconds, only=(only,) if isinstance(only, str) else tuple(only), workers=workers)
     with _RUN_LOCK, _restoring_interpreter(), converting_errors():
         file = find_experiment(str(Path(application)))
         experiment = load_file(file, catalogue(), set_arguments)

@@ -30,8 +30,9 @@ def test_cases(exploration: ApplicationExploration) -> Iterator[Element]:
         text = "\n".join(printable(line) for finding in findings for line in _lines(finding)) or tried
         if findings and findings[0].verdict == "fail" and not exploration:
             SubElement(case, "failure", message=printable(findings[0].title), type="finding").text = text
-        elif request.left or (findings and findings[0].verdict == "unknown"):
-            why = findings[0].title if findings else f"{count_text(request.left, 'trial')} did not run."
+        elif findings[0].verdict == "unknown" if findings else request.left or not request.faults + request.races:
+            missing = f"{count_text(request.left, 'trial')} did not run." if request.left else "No trial has happened."
+            why = findings[0].title if findings else missing
             SubElement(case, "skipped", message=f"unknown: {printable(why)}")
         else:
             SubElement(case, "system-out").text = text

@@ -6,8 +6,11 @@ judge   the recordings -> findings and a verdict      `analysis/trials/`
 """
 
 import os
-from collections.abc import Collection, Sequence
-from contextlib import ExitStack, closing
+import shutil
+import signal
+import threading
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -19,8 +22,9 @@ from chaosctl.analysis.history.files.exploration import (
     Finding,
     PlannedTrial,
     Search,
+    SearchRun,
 )
-from chaosctl.analysis.history.files.folder import VERDICT_FILE, safe_join, write_json, write_text
+from chaosctl.analysis.history.files.folder import LATEST_LINK, VERDICT_FILE, safe_join, write_json, write_text
 from chaosctl.analysis.history.files.stored_run import read_results, read_run
 from chaosctl.analysis.trials.exploration import judge_exploration
 from chaosctl.analysis.verdict.result import Verdict
@@ -55,22 +59,24 @@ def explore_application(
         else:
             require_linux()
         searcher = Searcher(job, experiment, options, progress, cluster)
-        searcher.run()
-    search, folder = searcher.record, searcher.folder
-    if folder is None or not search.runs:
-        raise KeyboardInterrupt if search.is_interrupted else RunError("no instance has returned its recording.")
+        searcher.run(stack.enter_context(_noting_signals()))
+        search, folder, runs = searcher.record, searcher.folder, searcher.runs()
+        if folder is None or not runs:
+            raise KeyboardInterrupt if search.is_interrupted else RunError("no instance has returned its recording.")
 
-    search.file = os.path.relpath(file.parent.resolve() / file.name, folder.resolve())
-    search.expect_overrides = masking.mask([each for each in overrides if each.startswith("expect.")])
-    write_json(folder / SEARCH_FILE, search)
-    exploration = check_exploration(folder, search, experiment.expect)
-    for finding in exploration.findings:
-        if trial := searcher.confirmed.get(finding.faults[0]):
-            test = _test_path(finding, folder, taken=search.tests.values())
-            _write_test(test, finding, trial, file, overrides, experiment.name)
-            search.tests[trial.name] = finding.file = str(test)
-    write_json(folder / SEARCH_FILE, search)
-    save_exploration(exploration)
+        search.runs = _gather_runs(folder, runs)
+        search.file = os.path.relpath(file.parent.resolve() / file.name, folder.resolve())
+        search.expect_overrides = masking.mask([each for each in overrides if each.startswith("expect.")])
+        search.expect_overrides.append(f'expect.verdict="{experiment.expect.verdict}"')  # No instance records it.
+        write_json(folder / SEARCH_FILE, search)
+        exploration = check_exploration(folder, search, experiment.expect)
+        for finding in exploration.findings:
+            if trial := searcher.confirmed().get(finding.faults[0]):
+                test = _test_path(finding, folder, taken=search.tests.values())
+                _write_test(test, finding, trial, file, overrides, experiment.name)
+                search.tests[trial.name] = finding.file = str(test)
+        write_json(folder / SEARCH_FILE, search)
+        save_exploration(exploration)
     return exploration
 
 
@@ -91,6 +97,38 @@ def save_exploration(exploration: ApplicationExploration) -> None:
         is_expected = exploration.exit_code == ExitCode.PASSED
         verdict = replace(verdict, as_expected=is_expected, exit_code=exploration.exit_code, why=exploration.why)
         write_json(folder / VERDICT_FILE, replace(verdict, reasons=exploration.gaps))
+
+
+@contextmanager
+def _noting_signals() -> Iterator[threading.Event]:
+    """Turn Ctrl-C and SIGTERM into an event. An exception could lose a report, and a second one all suspects."""
+    event = threading.Event()
+    numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
+    previous_handlers = {number: signal.signal(number, lambda *_: event.is_set() or event.set()) for number in numbers}
+    try:
+        yield event
+    finally:
+        for number, handler in previous_handlers.items():
+            signal.signal(number, handler)
+
+
+def _gather_runs(folder: Path, runs: dict[Path, bool]) -> list[SearchRun]:
+    """Return the `runs` of a search, whose values say whether they repeat suspects. Remove all others.
+
+    The run in `folder` has the others inside. If it does not count, the first one that does takes its place.
+    """
+    inside = folder / folder.parent.name
+    first = folder if folder in runs else next(iter(runs))
+    (inside / LATEST_LINK).unlink(missing_ok=True)
+    if first != folder:
+        for path in set(folder.iterdir()) - {inside}:
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        for path in first.iterdir():
+            path.rename(folder / path.name)
+    for path in set(inside.glob("*Z-*")) - (runs.keys() - {first}):
+        shutil.rmtree(path, ignore_errors=True)
+    others = [SearchRun(path=[inside.name, path.name], repeats=runs[path]) for path in runs if path != first]
+    return [SearchRun(path=[], repeats=runs[first]), *others]
 
 
 def _test_path(finding: Finding, folder: Path, taken: Collection[str]) -> Path:

@@ -52,6 +52,7 @@ def _available_bytes() -> int:
     available = int(re.findall(r"MemAvailable: +([0-9]+)", Path("/proc/meminfo").read_text())[0]) * 1024
     try:
         limit, used = (int(Path(f"/sys/fs/cgroup/memory.{name}").read_text()) for name in ("max", "current"))
+        cached = re.findall(r"^inactive_file ([0-9]+)", Path("/sys/fs/cgroup/memory.stat").read_text(), re.MULTILINE)
     except (OSError, ValueError):  # There is no such file, or it says "max".
         return available
-    return min(available, limit - used)
+    return min(available, limit - used + sum(map(int, cached)))  # Cached files count as used, but give way.

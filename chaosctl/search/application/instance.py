@@ -3,7 +3,7 @@
 It reads one line of JSON for each order, and writes one for each report:
 
     search      Job                                       Try          Try         Finish
-    instance         Started, Waiting ..., Up, Warm           Done ...     Done
+    instance         Started, Waiting ..., Up, Up             Done ...     Done
 
 The end of its input interrupts it. So no instance outlives its search, even after `kill -9`.
 """
@@ -11,14 +11,14 @@ The end of its input interrupts it. So no instance outlives its search, even aft
 import io
 import os
 import queue
+import shutil
 import signal
 import sys
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from hashlib import sha256
-from itertools import islice
 from pathlib import Path
 from typing import Any, BinaryIO, Literal
 
@@ -29,10 +29,10 @@ from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.analysis.history.trials import WarmUp
 from chaosctl.analysis.trials.causes import Suspect, suspect_of
 from chaosctl.analysis.trials.judge import Judgement
-from chaosctl.experiment.compose.starter import read_experiment_file
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.toml.parsing import read_file
 from chaosctl.experiment.trial_file import trial_file
 from chaosctl.faults import FAULTS
 from chaosctl.runner.catalogue import catalogue
@@ -42,14 +42,14 @@ from chaosctl.runner.planning import load_plan, plan_of
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.trials.driver import QueuedTrial
-from chaosctl.services.linux.process_tree import descendants
+from chaosctl.search.application.sharing import why_not_twice
+from chaosctl.support import progress
 from chaosctl.support.error_messages import converting_errors
-from chaosctl.support.errors import BadInput, ChaosctlError
+from chaosctl.support.errors import BadInput, ChaosctlError, MissingRequirement, RunError, require_linux
 from chaosctl.support.registry import load as load_class
 
-MAX_SCANNED_FILES = 30_000
-
-SKIPPED_FOLDERS = ("__pycache__", "node_modules", "site-packages")
+MAX_EXTRA_EXITS = 2
+"""A program may exit a few times until its server is up. One that cannot get its port exits again and again."""
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -64,6 +64,8 @@ class Job(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     overrides: list[str] = []
     seed: int | None = None
     results: str = ""
+    is_temporary: bool = False
+    """Whether `results` is of no use without the process that has sent the job."""
 
 
 class Try(msgspec.Struct, frozen=True, tag=True):
@@ -93,11 +95,19 @@ class Waiting(msgspec.Struct, frozen=True, tag=True):
 class Up(msgspec.Struct, frozen=True, tag=True):
     """Report: the scenario has passed once. With `warm_up`, the instance is ready for trials."""
 
-    shared_file: str
-    """One that the application has written, and that a second instance would write too."""
+    why_not_twice: str
     exit_count: int
     """How often its programs have ended by themselves."""
     warm_up: WarmUp | None = None
+
+    def is_like(self, other: "Up") -> bool:
+        """Return whether this instance works like another one, as far as it has come."""
+
+        def outline(warm_up: WarmUp) -> list[object]:
+            return [(request.name, request.status) for request in warm_up.requests if not request.is_safe]
+
+        has_same_requests = not (self.warm_up and other.warm_up) or outline(self.warm_up) == outline(other.warm_up)
+        return has_same_requests and self.exit_count <= other.exit_count + MAX_EXTRA_EXITS
 
 
 class Done(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -107,13 +117,23 @@ class Done(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     is_serialized: bool
     is_broken: bool
     known_causes: set[str]
+    why_not_twice: str
+    """Only for a suspect: a program may write a file only after a fault."""
 
 
 class Failed(msgspec.Struct, frozen=True, tag=True):
     """Report: the run could not finish."""
 
     error: str
-    is_bad_input: bool = False
+    exit_code: int = RunError.exit_code
+
+    @property
+    def first_line(self) -> str:
+        return self.error.partition("\n")[0].removesuffix(".")
+
+    def as_exception(self) -> ChaosctlError:
+        kinds: dict[int, type[ChaosctlError]] = {kind.exit_code: kind for kind in (BadInput, MissingRequirement)}
+        return kinds.get(self.exit_code, RunError)(self.error)
 
 
 Order = Try | Finish
@@ -121,30 +141,50 @@ Report = Started | Waiting | Up | Done | Failed
 
 
 def file_digest(file: Path) -> str:
-    return sha256(read_experiment_file(file)).hexdigest()
+    return sha256(read_file(file)).hexdigest()
 
 
 def main() -> None:
+    parent = os.getppid()
     orders = io.FileIO(sys.stdin.fileno(), closefd=False)  # A thread that holds a buffer would block the exit.
-    job = msgspec.json.decode(orders.readline(), type=Job)
+    if not (line := orders.readline()).endswith(b"\n"):
+        return
+    job = msgspec.json.decode(line, type=Job)
     link = _Link(os.fdopen(os.dup(sys.stdout.fileno()), "wb", buffering=0))
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # The user's code may print.
-    threading.Thread(target=link.read_orders, args=(orders,), daemon=True).start()
+
+    def on_sigterm(_number: int, _frame: object) -> None:
+        # A run has a handler of its own. After it, a signal must not keep the trials from being saved.
+        if not link.has_run:
+            raise KeyboardInterrupt
+
     try:
+        signal.signal(signal.SIGTERM, on_sigterm)
+        threading.Thread(target=link.read_orders, args=(orders,), daemon=True).start()
         with converting_errors():
+            require_linux()
             plan = _plan(job)
             if job.task == "trials":
-                run_on_processes(plan, Path(job.results), link.watch, queue=link)
+                with progress.reported_to(link.say):
+                    run_on_processes(plan, Path(job.results), link.watch, queue=link)
             elif job.task == "run":
                 link.send(Started(str(run_slow_enough(plan, Path(job.results)).folder)))
+            else:
+                plan.subject.check_machine()
     except ChaosctlError as error:
-        link.send(Failed(str(error), isinstance(error, BadInput)))
+        link.send(Failed(str(error), error.exit_code))
+    except KeyboardInterrupt:
+        pass
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        if job.is_temporary and os.getppid() != parent:
+            shutil.rmtree(job.results, ignore_errors=True)
 
 
 def _plan(job: Job) -> Plan:
     file = next((Path(name) for name in job.files if Path(name).is_file()), None) or find_experiment(job.files[-1])
     if file_digest(file) != job.digest:
-        raise BadInput(f"{file}: is not the same file as on the machine where chaosctl was started.")
+        raise BadInput(f"{file}: differs from the file that chaosctl was started with.")
     if not job.name:
         return load_plan(file, seed=job.seed, overrides=job.overrides, simulate=False)
     text = trial_file(job.name, file.name, job.overrides, fault=None)
@@ -155,9 +195,10 @@ class _Link:
     """The `TrialQueue` of the run, whose other end is the search."""
 
     def __init__(self, reports: BinaryIO) -> None:
+        self.has_run = False
         self._reports = reports
         self._orders: queue.SimpleQueue[Order] = queue.SimpleQueue()
-        self._started_s = time.time()
+        self._since_s = time.time()  # When the instance, or its latest trial, began.
 
     def send(self, report: Report) -> None:
         data = memoryview(msgspec.json.encode(report) + b"\n")
@@ -167,11 +208,12 @@ class _Link:
 
     def read_orders(self, lines: Iterable[bytes]) -> None:
         for line in lines:
-            self._orders.put(msgspec.json.decode(line, type=Order))
+            with suppress(msgspec.DecodeError):  # The search was killed in the middle of a line.
+                self._orders.put(msgspec.json.decode(line, type=Order))
         os.kill(os.getpid(), signal.SIGTERM)
 
     async def watch(self, conductor: Conductor) -> None:
-        self._conductor = conductor
+        self._conductor, self.has_run = conductor, True
         self._folder = conductor.members.data_directory(conductor.plan.subject.nodes[0]).parents[2]
         self.send(Started(str(self._folder)))
         starting = None
@@ -189,13 +231,14 @@ class _Link:
         self._warm_up = warm_up
         problems = self._conductor.journal.problems
         exit_count = sum(count for (_node, problem), count in problems.items() if problem == Died.event_name())
-        self.send(Up(next(map(str, self._shared_files()), ""), exit_count, warm_up))
+        self.send(Up(self._why_not_twice(), exit_count, warm_up))
 
     async def take(self) -> QueuedTrial | None:
         while self._orders.empty():  # noqa: ASYNC110 - a thread fills it.
             await trio.sleep(0.005)
         if isinstance(order := self._orders.get(), Finish):
             return None
+        self._since_s = time.time()
         fault_class: type[FaultTable] = load_class(FAULTS[order.fault["kind"]])
         return QueuedTrial(fault_class.model_validate(order.fault | {"name": order.name}), order.known_causes)
 
@@ -209,59 +252,9 @@ class _Link:
                 is_serialized=trial.is_serialized,
                 is_broken=is_broken,
                 known_causes=queued.known_causes,
+                why_not_twice=self._why_not_twice() if suspect else "",
             )
         )
 
-    def _shared_files(self) -> Iterator[Path]:
-        """Yield what programs have written outside their `{data}`: open files, and new ones where they might write."""
-        system = self._conductor.plan.experiment.system
-        if system.compose or self._folder.parents[2].joinpath("run.json").exists():  # The first instance has looked.
-            return
-        own_pids = {os.getpid(), *descendants(os.getpid())}
-        words = [
-            word
-            for service in system.services.values()
-            for word in (*service.environment.values(), *(service.start or ()))
-        ]
-        named = [Path("/", str(word).partition("/")[2].lstrip("/")) for word in words if "/" in str(word)[:12]]
-        places = {Path(service.folder) for service in system.services.values() if service.start and service.folder}
-        places |= {path for path in named if len(path.parts) > 2}
-        results = self._folder.resolve().parents[1]
-        files = {*_open_for_writing(own_pids), *islice(_walk(places, results), MAX_SCANNED_FILES)}
-        written = sorted(file for file in files if results not in file.parents and _is_newer(file, self._started_s))
-        if written:  # Not by others, such as a `tee` of our own output.
-            others = {int(path.name) for path in Path("/proc").glob("[0-9]*")} - own_pids
-            yield from sorted(set(written) - set(_open_for_writing(others)))
-
-
-def _walk(places: Iterable[Path], results: Path) -> Iterator[Path]:
-    for place in places:
-        yield place
-        for folder, subfolders, names in os.walk(place):
-            subfolders[:] = [
-                name
-                for name in subfolders
-                if not (name.startswith(".") or name in SKIPPED_FOLDERS or Path(folder, name) == results)
-                and not Path(folder, name, "latest").is_symlink()  # The results of another command.
-            ]
-            yield from (Path(folder, name) for name in names)
-
-
-def _open_for_writing(pids: Iterable[int]) -> Iterator[Path]:
-    for pid in pids:
-        with suppress(OSError):  # The process has ended, or is another user's.
-            for link in Path(f"/proc/{pid}/fd").iterdir():
-                with suppress(OSError):
-                    target = str(link.readlink())
-                    if (
-                        link.lstat().st_mode & 0o200
-                        and target.startswith("/")
-                        and not target.startswith(("/dev", "/proc"))
-                    ):
-                        yield Path(target)
-
-
-def _is_newer(file: Path, time_s: float) -> bool:
-    with suppress(OSError):
-        return file.is_file() and file.stat().st_mtime >= time_s
-    return False
+    def _why_not_twice(self) -> str:
+        return why_not_twice(self._conductor.plan.experiment, self._folder, self._since_s)

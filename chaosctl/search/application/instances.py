@@ -1,9 +1,10 @@
 """Starts the process of an instance (`instance.py`) on this machine, or as a job on a Dask cluster.
 
-Either way, its reports arrive in one queue, and the last is `Ended`. On a cluster, the job passes the lines on through
-queues of the scheduler, and returns the folder of the run. If its worker is lost, Dask repeats the job.
+Either way, its reports go to a listener, and the last is always `Ended`. On a cluster, the job passes the same lines on
+through two queues of the scheduler, and at the end the folder of the run. Each side gives up if the other is silent.
 """
 
+import asyncio
 import io
 import os
 import queue
@@ -12,43 +13,49 @@ import tarfile
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 from uuid import uuid4
 
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.folder import create_run_folder
-from chaosctl.search.application.instance import Failed, Job, Order, Report, Started, file_digest
-from chaosctl.search.pool.dask import connect
+from chaosctl.analysis.history.files.folder import LATEST_LINK, create_run_folder
+from chaosctl.search.application.instance import Failed, Job, Order, Report, Started, Waiting, file_digest
+from chaosctl.search.pool.dask import WORKER_TIMEOUT_S, connect
 from chaosctl.services.linux.programs import python_command
 from chaosctl.support import masking
 from chaosctl.support.errors import BadInput, RunError
 
 POLL_S = 0.05
 
+END_TIMEOUT_S = 120.0
+"""An instance that is still there this long after its interruption is killed. Its supervisor then cleans up."""
+
 HEARTBEAT_S = 2.0
 MAX_SILENCE_S = 20.0
-"""A job on a cluster ends if it has not heard from its search for this long."""
 
-_HEARTBEAT, _STOP, _HELLO = "", "stop", "hello "
+MAX_ATTEMPTS = 3
+"""How often a run on a cluster is started, if its workers are lost."""
+
+_HEARTBEAT, _STOP = "", "stop"
 
 
-class Ended(NamedTuple):
-    """The last report. From a cluster, it brings the folder of the run."""
+class Ended(msgspec.Struct, frozen=True, tag=True):
+    """The last report."""
 
+    failure: Failed | None = None
+    is_killed: bool = False
+    """Whether the failure says nothing about the application. The recording is lost then."""
+    folder: str = ""
     archive: bytes = b""
+    """From a cluster: the content of that folder."""
 
 
-class Restarted(NamedTuple):
-    """The worker of a job was lost with all that it had recorded, and another one begins again."""
-
-
-Listener = Callable[[Report | Ended | Restarted], None]
-"""Is called from another thread."""
+Listener = Callable[[Report | Ended], None]
+"""Is called from another thread. The first report is `Waiting`, as soon as the instance has a machine."""
 
 
 class Instance(Protocol):
@@ -74,7 +81,10 @@ class LocalInstance:
         command = python_command("chaosctl.search.application.instance")
         # In a session of its own, because a terminal's Ctrl-C is for the search.
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+        self._killer = threading.Timer(END_TIMEOUT_S, self._process.kill)
+        self._killer.daemon = True
         self.send(job)
+        listener(Waiting("starting"))
         threading.Thread(target=self._listen, args=(listener,), daemon=True).start()
 
     def send(self, order: Order | Job) -> None:
@@ -84,79 +94,114 @@ class LocalInstance:
             self._process.stdin.flush()
 
     def interrupt(self) -> None:
+        self._close_input()
+        with suppress(RuntimeError):  # It runs already.
+            self._killer.start()
+
+    def _close_input(self) -> None:
         assert self._process.stdin, "it is a pipe"
         with suppress(OSError):
             self._process.stdin.close()
 
     def _listen(self, listener: Listener) -> None:
         assert self._process.stdout, "it is a pipe"
+        failure, folder = None, ""
         with self._process.stdout as lines:
             for line in lines:
-                with suppress(msgspec.DecodeError):  # It was killed in the middle of a line.
-                    listener(msgspec.json.decode(line, type=Report))
+                try:
+                    report = msgspec.json.decode(line, type=Report)
+                except msgspec.DecodeError as error:  # The search must not wait for a report that it cannot read.
+                    report = Failed(f"a report of the process that ran the application cannot be read: {error}")
+                    self.interrupt()
+                folder = report.folder if isinstance(report, Started) else folder
+                failure = failure or (report if isinstance(report, Failed) else None)
+                listener(report)
         if status := self._process.wait():
-            listener(Failed(f"the process that ran the application ended with status {status}."))
-        self.interrupt()
-        listener(Ended())
+            failure = Failed(f"the process that ran the application ended with status {status}.")
+        self._killer.cancel()
+        self._close_input()
+        listener(Ended(failure, bool(status), folder))
 
 
 class Cluster:
     """A Dask cluster. Raises BadInput if it cannot be used."""
 
     def __init__(self, address: str) -> None:
+        self.client = connect(address)
         self._address = address
-        self._client = connect(address)
+        self._instances: list[_RemoteInstance] = []
+        self._had_workers_s = time.monotonic()
 
     def close(self) -> None:
-        self._client.close()
+        """Interrupt the jobs that are left. One that misses this ends when it notices the silence."""
+        for instance in self._instances:
+            instance.interrupt()
+        deadline_s = time.monotonic() + MAX_SILENCE_S
+        for instance in self._instances:
+            instance.thread.join(deadline_s - time.monotonic())
+        self.client.close()
 
     def thread_count(self) -> int:
-        return max(1, int(sum(self._client.nthreads().values())))
+        return int(sum(self.client.nthreads().values()))
+
+    def is_deserted(self) -> bool:
+        """Return whether it has had no worker for so long that none will come."""
+        if self.thread_count():
+            self._had_workers_s = time.monotonic()
+        return time.monotonic() - self._had_workers_s > WORKER_TIMEOUT_S
 
     def require_files(self, job: Job) -> None:
         """Raise BadInput if a worker lacks the files, the programs or the secrets of a job."""
-        for worker, error in self._client.run(_check_on_worker, _without_secrets(job)).items():
-            if error:
-                raise BadInput(f"--dask {self._address}: the worker {worker} cannot run it: {error}")
+        for worker, result in self.client.run(_check_on_worker, _without_secrets(job), on_error="return").items():
+            if isinstance(result, str) and result:  # An exception means that the worker is lost.
+                raise BadInput(f"--dask {self._address}: the worker {worker} cannot run it: {result}")
 
     def start(self, job: Job, listener: Listener) -> Instance:
-        return _RemoteInstance(self._client, _without_secrets(job), listener)
+        self._instances.append(_RemoteInstance(self, _without_secrets(job), listener))
+        return self._instances[-1]
 
     def run(self, job: Job, results: Path, name: str) -> Callable[[], Path]:
-        """Start a whole run. Return a function that waits for it, and returns its folder here or raises RunError."""
-        reports: queue.SimpleQueue[Report | Ended | Restarted] = queue.SimpleQueue()
+        """Start a whole run. Return a function that waits for it, and returns its folder here or raises its error."""
+        reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
         self.start(job, reports.put)
 
         def wait() -> Path:
-            error = ""
-            while not isinstance(report := reports.get(), Ended):
-                error = report.error if isinstance(report, Failed) else error
-            if error:
-                raise RunError(error)
-            return unpack(report.archive, results, name)
+            ended, attempts = _wait_for_end(reports), 1
+            while ended.is_killed and attempts < MAX_ATTEMPTS:
+                self.start(job, reports.put)
+                ended, attempts = _wait_for_end(reports), attempts + 1
+            ended = unpack(ended, results, name)
+            if ended.failure or not ended.folder:
+                raise ended.failure.as_exception() if ended.failure else RunError("a worker has returned no run.")
+            return Path(ended.folder)
 
         return wait
 
 
-def unpack(archive: bytes, results: Path, name: str) -> Path:
-    """Make a run of the experiment `name` from the archive of an `Ended`. Raises RunError if it is damaged."""
+def unpack(ended: Ended, results: Path, name: str) -> Ended:
+    """Make a run of the experiment `name` from an archive, and return the report as if it came from this machine.
+
+    Raises RunError if the archive is damaged.
+    """
+    if not ended.archive:
+        return ended
     try:
-        with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-            seed = int(tar.pax_headers.get("seed", 0))
+        with tarfile.open(fileobj=io.BytesIO(ended.archive)) as tar:
+            seed = int(Path(ended.folder).name.partition("Z-")[2].partition("-")[0])
             folder = create_run_folder(results, name, seed, time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
             tar.extractall(folder, [each for each in tar if each.isfile() or each.isdir()], filter="data")
-    except (tarfile.TarError, ValueError, OSError) as error:
+    except (tarfile.TarError, EOFError, ValueError, OSError) as error:
         raise RunError(f"a worker has returned a damaged run: {error}") from error
-    return folder
+    failure = ended.failure and replace(ended.failure, error=ended.failure.error.replace(ended.folder, str(folder)))
+    return Ended(failure, ended.is_killed, str(folder))
 
 
 class _RemoteInstance:
-    def __init__(self, client: Any, job: Job, listener: Listener) -> None:
-        self._client = client
+    def __init__(self, cluster: Cluster, job: Job, listener: Listener) -> None:
+        self._cluster = cluster
         self._orders: queue.SimpleQueue[str] = queue.SimpleQueue()
-        self._name = f"chaosctl-{uuid4().hex}"
-        self._future = client.submit(_run_on_worker, job, self._name, pure=False)
-        threading.Thread(target=self._listen, args=(listener,), daemon=True).start()
+        self.thread = threading.Thread(target=self._run, args=(job, listener), daemon=True)
+        self.thread.start()
 
     def send(self, order: Order) -> None:
         self._orders.put(msgspec.json.encode(order).decode())
@@ -164,90 +209,126 @@ class _RemoteInstance:
     def interrupt(self) -> None:
         self._orders.put(_STOP)
 
-    def _listen(self, listener: Listener) -> None:
-        from concurrent.futures import CancelledError  # noqa: PLC0415
-
+    def _run(self, job: Job, listener: Listener) -> None:
+        client, name = self._cluster.client, f"chaosctl-{uuid4().hex}"
         try:
-            archive = self._pass_lines(listener)
-        except (OSError, RuntimeError, CancelledError) as error:  # The scheduler is gone.
-            listener(Failed(f"the cluster has lost the job: {error}"))
-            archive = b""
-        listener(Ended(archive))
+            with closing(_Channel(client, f"{name}-orders", f"{name}-reports")) as channel:
+                channel.put(msgspec.json.encode(job).decode())
+                ended = self._pass_lines(channel, client.submit(_run_on_worker, name, pure=False), listener)
+        except BaseException as error:  # Dask raises many kinds, and the search would wait for ever.
+            ended = Ended(Failed(f"the cluster has lost a job: {str(error) or type(error).__name__}"), is_killed=True)
+        listener(ended)
 
-    def _pass_lines(self, listener: Listener) -> bytes:
+    def _pass_lines(self, channel: "_Channel", future: Any, listener: Listener) -> Ended:
+        """Return the last report, or raise an error that says why none will come. Dropping `future` cancels it."""
+        while True:
+            was_done = future.done()
+            for line in channel.get():
+                if isinstance(report := msgspec.json.decode(line, type=Report | Ended), Ended):
+                    return report
+                listener(report)
+            if was_done or channel.is_silent:
+                raise (was_done and future.exception()) or ConnectionError("its worker is gone")
+            if channel.heard_s is None and self._cluster.is_deserted():
+                raise ConnectionError("no worker is left")
+            with suppress(queue.Empty):
+                channel.put(self._orders.get(timeout=POLL_S))
+                if channel.heard_s is None:  # Only an interruption comes before the job has found a worker.
+                    return Ended()
+
+
+class _Channel:
+    """Two queues of the scheduler, with heartbeats from the first line that arrives."""
+
+    def __init__(self, client: Any, outgoing: str, incoming: str) -> None:
         from distributed import Queue  # noqa: PLC0415 - an optional dependency.
 
-        reports, orders = Queue(self._name, self._client), None
-        sent_s = 0.0
-        while True:
-            is_done = self._future.done()
-            for line in reports.get(batch=True):
-                if not line.startswith(_HELLO):
-                    listener(msgspec.json.decode(line, type=Report))
-                    continue
-                if orders:
-                    self._orders = queue.SimpleQueue()
-                    listener(Restarted())
-                orders = Queue(line.removeprefix(_HELLO), self._client)
-            if is_done:
-                if error := self._future.exception():
-                    listener(Failed(f"the cluster has given up the job: {type(error).__name__}: {error}"))
-                return b"" if error else bytes(self._future.result())
-            with suppress(queue.Empty):
-                line = self._orders.get(timeout=POLL_S)
-                if orders is None:  # Only an interruption comes before the job has found a worker.
-                    self._future.cancel()
-                    return b""
-                orders.put(line)
-            if orders and time.monotonic() - sent_s > HEARTBEAT_S:
-                sent_s = time.monotonic()
-                orders.put(_HEARTBEAT)
+        self._outgoing, self._incoming = Queue(outgoing, client), Queue(incoming, client)
+        self._sent_s = 0.0
+        self.heard_s: float | None = None
+
+    @property
+    def is_silent(self) -> bool:
+        return self.heard_s is not None and time.monotonic() - self.heard_s > MAX_SILENCE_S
+
+    def put(self, line: str) -> None:
+        self._outgoing.put(line)
+        self._sent_s = time.monotonic()
+
+    def get(self) -> list[str]:
+        if self.heard_s is not None and time.monotonic() - self._sent_s > HEARTBEAT_S:
+            self.put(_HEARTBEAT)
+        if lines := self._incoming.get(batch=True):
+            self.heard_s = time.monotonic()
+        return [line for line in lines if line != _HEARTBEAT]
+
+    def close(self) -> None:
+        self._outgoing.close()
+        self._incoming.close()
 
 
 def _without_secrets(job: Job) -> Job:
     return replace(job, overrides=masking.mask(job.overrides))
 
 
+def _wait_for_end(reports: queue.SimpleQueue[Report | Ended]) -> Ended:
+    while not isinstance(report := reports.get(), Ended):
+        pass
+    return report
+
+
 # On a worker of the cluster.
 
 
-def _check_on_worker(job: Job) -> str:
-    reports: queue.SimpleQueue[Report | Ended | Restarted] = queue.SimpleQueue()
-    instance = LocalInstance(replace(job, task="check"), reports.put)
-    first = reports.get()
-    instance.interrupt()
-    return first.error if isinstance(first, Failed) else ""
+async def _check_on_worker(job: Job) -> str:
+    reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
+    LocalInstance(replace(job, task="check"), reports.put)
+    ended = await asyncio.to_thread(_wait_for_end, reports)  # This is the worker's event loop.
+    return ended.failure.error if ended.failure else ""
 
 
-def _run_on_worker(job: Job, name: str) -> bytes:
-    from distributed import Queue, get_client  # noqa: PLC0415 - an optional dependency.
+def _run_on_worker(name: str) -> None:
+    from distributed import get_client  # noqa: PLC0415 - an optional dependency.
 
-    orders_name = f"{name}-{uuid4().hex}"  # A job that is repeated must not get the orders of its first attempt.
-    outgoing, orders = Queue(name, get_client()), Queue(orders_name, get_client())
-    outgoing.put(_HELLO + orders_name)
-    reports: queue.SimpleQueue[Report | Ended | Restarted] = queue.SimpleQueue()
-    archive = io.BytesIO()
-    with TemporaryDirectory(prefix="chaosctl-") as results:
-        os.chmod(results, 0o711)  # noqa: S103 - servers may run as other users.
-        instance = LocalInstance(replace(job, results=results), reports.put)
-        report, folder, heard_s = None, "", time.monotonic()
-        try:
-            while not isinstance(report, Ended):
-                for line in orders.get(batch=True):
-                    heard_s = 0 if line == _STOP else time.monotonic()
-                    if line not in (_HEARTBEAT, _STOP):
-                        instance.send(msgspec.json.decode(line, type=Order))
-                if time.monotonic() - heard_s > MAX_SILENCE_S:
+    with closing(_Channel(get_client(), f"{name}-reports", f"{name}-orders")) as channel:
+        # Dask repeats the job of a lost worker. The first line is gone then, and the search starts a new job instead.
+        lines = channel.get()
+        if len(lines) != 1 or not lines[0].startswith('{"type":"Job"'):
+            return
+        with TemporaryDirectory(prefix="chaosctl-") as results:
+            os.chmod(results, 0o711)  # noqa: S103 - servers may run as other users.
+            job = replace(msgspec.json.decode(lines[0], type=Job), results=results, is_temporary=True)
+            ended = _relay(job, channel)
+            folder = ended.folder or next((str(link.resolve()) for link in Path(results).glob(f"*/{LATEST_LINK}")), "")
+            archive = io.BytesIO()
+            if folder and not ended.is_killed:
+                with tarfile.open(fileobj=archive, mode="w:gz", compresslevel=1) as tar:
+                    tar.add(folder, arcname=".", filter=lambda member: _after_heartbeat(channel, member))
+        data = archive.getvalue()
+        channel.put(msgspec.json.encode(replace(ended, folder=folder if data else "", archive=data)).decode())
+
+
+def _relay(job: Job, channel: _Channel) -> Ended:
+    """Run an instance for the other side of the channel. It has ended when this returns or raises."""
+    reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
+    instance = LocalInstance(job, reports.put)
+    try:
+        while True:
+            for line in channel.get() + [_STOP] * channel.is_silent:
+                if line == _STOP:
                     instance.interrupt()
-                with suppress(queue.Empty):
-                    report = reports.get(timeout=POLL_S)
-                    folder = report.folder if isinstance(report, Started) else folder
-                    if not isinstance(report, Ended):
-                        outgoing.put(msgspec.json.encode(report).decode())
-        finally:
-            instance.interrupt()
-        if folder:
-            seed = Path(folder).name.partition("Z-")[2].partition("-")[0]
-            with tarfile.open(fileobj=archive, mode="w:gz", pax_headers={"seed": seed}) as tar:
-                tar.add(folder, arcname=".")
-    return archive.getvalue()
+                else:
+                    instance.send(msgspec.json.decode(line, type=Order))
+            with suppress(queue.Empty):
+                if isinstance(report := reports.get(timeout=POLL_S), Ended):
+                    return report
+                channel.put(msgspec.json.encode(report).decode())
+    except BaseException:
+        instance.interrupt()
+        _wait_for_end(reports)
+        raise
+
+
+def _after_heartbeat(channel: _Channel, member: tarfile.TarInfo) -> tarfile.TarInfo:
+    channel.get()
+    return member
