@@ -13,6 +13,7 @@ import tarfile
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import CancelledError
 from contextlib import closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -211,13 +212,15 @@ class _RemoteInstance:
 
     def _run(self, job: Job, listener: Listener) -> None:
         client, name = self._cluster.client, f"chaosctl-{uuid4().hex}"
+        ended = Ended(Failed("the cluster has lost a job."), is_killed=True)
         try:
             with closing(_Channel(client, f"{name}-orders", f"{name}-reports")) as channel:
                 channel.put(msgspec.json.encode(job).decode())
                 ended = self._pass_lines(channel, client.submit(_run_on_worker, name, pure=False), listener)
-        except BaseException as error:  # Dask raises many kinds, and the search would wait for ever.
+        except (OSError, RuntimeError, CancelledError) as error:
             ended = Ended(Failed(f"the cluster has lost a job: {str(error) or type(error).__name__}"), is_killed=True)
-        listener(ended)
+        finally:  # Whatever Dask raises, the search must not wait for ever.
+            listener(ended)
 
     def _pass_lines(self, channel: "_Channel", future: Any, listener: Listener) -> Ended:
         """Return the last report, or raise an error that says why none will come. Dropping `future` cancels it."""
@@ -228,7 +231,7 @@ class _RemoteInstance:
                     return report
                 listener(report)
             if was_done or channel.is_silent:
-                raise (was_done and future.exception()) or ConnectionError("its worker is gone")
+                raise ConnectionError((was_done and future.exception()) or "its worker is gone")
             if channel.heard_s is None and self._cluster.is_deserted():
                 raise ConnectionError("no worker is left")
             with suppress(queue.Empty):
@@ -311,7 +314,7 @@ def _run_on_worker(name: str) -> None:
 def _relay(job: Job, channel: _Channel) -> Ended:
     """Run an instance for the other side of the channel. It has ended when this returns or raises."""
     reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
-    instance = LocalInstance(job, reports.put)
+    instance, report = LocalInstance(job, reports.put), None
     try:
         while True:
             for line in channel.get() + [_STOP] * channel.is_silent:
@@ -323,10 +326,10 @@ def _relay(job: Job, channel: _Channel) -> Ended:
                 if isinstance(report := reports.get(timeout=POLL_S), Ended):
                     return report
                 channel.put(msgspec.json.encode(report).decode())
-    except BaseException:
-        instance.interrupt()
-        _wait_for_end(reports)
-        raise
+    finally:
+        if not isinstance(report, Ended):
+            instance.interrupt()
+            _wait_for_end(reports)
 
 
 def _after_heartbeat(channel: _Channel, member: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -165,6 +165,22 @@ def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_i
 
 
 @pytest.mark.conformance
+def test_the_instances_of_a_search_share_one_build(monkeypatch, tmp_path_factory):
+    copy_project("vouchers")
+    spy = tmp_path_factory.mktemp("spy") / "docker"
+    spy.write_text(f'#!/bin/sh\necho "$@" >>{spy}.log\nexec {shutil.which("docker")} "$@"\n')
+    spy.chmod(0o755)
+    monkeypatch.setenv("PATH", str(spy.parent), prepend=os.pathsep)
+
+    process = chaosctl("explore", "compose.yaml", "--json", "--workers=2", MIGRATE, *REDEEM)
+
+    result = json.loads(process.stdout)
+    assert (result["verdict"], result["gaps"], bool(result["findings"][0]["file"])) == ("fail", [], True)
+    assert "instance" not in process.stderr
+    assert len(re.findall(r" build$", spy.with_suffix(".log").read_text(), re.MULTILINE)) == 1
+
+
+@pytest.mark.conformance
 def test_a_request_that_fails_without_the_migration_shows_the_log_of_that_moment():
     copy_project("vouchers")
 
