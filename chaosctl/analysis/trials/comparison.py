@@ -23,6 +23,8 @@ from chaosctl.support.text import plural, shorten
 
 MAX_SHOWN_CHARS = 70
 
+MOVES = ("rose", "fell"), ("rises", "falls")
+
 View = Callable[[Cell, Cell], object]
 Kind = tuple[Store, str, str]
 """The store, the table and the verb of a change."""
@@ -30,7 +32,10 @@ Kind = tuple[Store, str, str]
 
 def by_difference(old: Cell, new: Cell) -> object:
     """Comes before `by_value`: a shared counter may have the same value in all samples, and drift later."""
-    return ("by", round(new - old, 6)) if isinstance(old, float) and isinstance(new, float) else new
+    if not (isinstance(old, float) and isinstance(new, float)):
+        return new
+    decimals = 15 - len(f"{max(abs(old), abs(new)):.0f}")  # A float has 15 reliable digits.
+    return "by", round(new - old, min(6, max(0, decimals)))
 
 
 def by_value(_old: Cell, new: Cell) -> object:
@@ -89,6 +94,7 @@ class Comparison:
         def agree(kind: Kind, measure: Callable[[list[Change]], object]) -> bool:
             return all(measure(sample[kind]) == measure(group[0][kind]) for group in by_kind for sample in group)
 
+        self.values = {(each.table, path, new) for each in changes for path, (_old, new) in each.cells.items()}
         self.unsteady = {kind for kind in set(map(kind_of, changes)) if not agree(kind, len)}
         self.views: dict[tuple[Kind, str], View | None] = {}
         """None for a path that only some samples change."""
@@ -97,8 +103,16 @@ class Comparison:
 
     def seen(self, change: Change) -> dict[str, object]:
         """Return the cells of a change as they are compared."""
-        views = {path: self.views.get((kind_of(change), path), by_presence) for path in change.cells}
-        return {path: view(*change.cells[path]) for path, view in views.items() if view}
+        kind = kind_of(change)
+        cells = {self._known_path(kind, path): pair for path, pair in change.cells.items()}
+        views = {path: self.views.get((kind, path), by_presence) for path in cells}
+        return {path: view(*cells[path]) for path, view in views.items() if view}
+
+    def _known_path(self, kind: Kind, path: str) -> str:
+        """Return the path of the samples for one with a random key that happens to look like the name of a field."""
+        names = path.split(".")
+        others = (".".join([*names[:position], "*", *names[position + 1 :]]) for position in range(1, len(names)))
+        return next((each for each in (path, *others) if (kind, each) in self.views), path)
 
     def compared(self, changes: Iterable[Change]) -> list[Change]:
         steady = (change for change in changes if kind_of(change) not in self.unsteady)
@@ -143,6 +157,15 @@ class Comparison:
             )
             name = f"{table}.{path}"
             sentence = f"{_escaped(name)} is {_escaped(found)}. {{}}, it is {_escaped(usual)}."
+            steps = [[seen[1] for seen in side if isinstance(seen, tuple)] for side in views[path]]
+            if all(len(side) == len(surplus) for side in steps):
+                moved, moves = (
+                    " and ".join(_move_text(step, verbs) for step in sorted(side))
+                    for side, verbs in zip(steps, MOVES, strict=True)
+                )
+                sentence = (
+                    f"{_escaped(name)} {shorten(moved, MAX_SHOWN_CHARS)}. {{}}, it {shorten(moves, MAX_SHOWN_CHARS)}."
+                )
             yield Difference(table, name, found, usual, sentence, _moves_further(surplus, missing, path))
 
     def _different_count(self, surplus: list[Change], missing: list[Change], usual: int) -> Difference:
@@ -194,12 +217,16 @@ def _wording(change: Change) -> tuple[str, str, str]:
     return *verbs[change.verb], {"redis": "key", "effect": "ID"}.get(change.store, "row")
 
 
+def _move_text(step: float, verbs: tuple[str, str]) -> str:
+    return f"{verbs[step < 0]} by {abs(step):.12g}"
+
+
 def _cell_text(change: Change, path: str) -> str:
     if path not in change.cells:
         return "NULL" if change.verb == "new" else "unchanged"
     old, new = change.cells[path]
     if isinstance(old, float) and isinstance(new, float):
-        return f"{new - old:+.12g} (to {new:.12g})"
+        return f"{new - old:+.12g} ({old:.12g} -> {new:.12g})"
     if isinstance(new, str) and DIGEST_MARK in new:
         count = len(WORD.findall(new))
         return f"text {new}" if count == 1 else f"a text of {count} words"

@@ -52,11 +52,11 @@ class Excuses:
 
     def _expiring_keys(self, mismatch: Mismatch) -> Iterator[Change]:
         """A cache or a lock that expires may be there or not. But a counter, such as a rate limit, must win a race."""
-        counters = set()
+        kept = {each.table for each in mismatch.surplus if not each.expires}  # It may have lost its expiry.
         for found, usual in _pairs(mismatch) if self.trial.race else ():
             if all(isinstance(each.cells.get("value", (0, ""))[1], float) for each in (found, usual)):
-                counters.add(found.table)
-        yield from (each for each in mismatch.surplus + mismatch.missing if each.expires and each.table not in counters)
+                kept.add(found.table)
+        yield from (each for each in mismatch.surplus + mismatch.missing if each.expires and each.table not in kept)
 
     def _unfilled_caches(self, mismatch: Mismatch) -> Iterator[Change]:
         """A key may be missing if the request looks for it, and also reads a table from which it can be made again."""
@@ -98,15 +98,16 @@ class Excuses:
         """
         answers = self.trial.answers
         is_locked_out = not self.trial.race and len(answers) > 1 and answers[-1].is_refusal
-        states = {(each.table, path, new) for each in self.usual for path, (_old, new) in each.cells.items()}
+        lasting = {each.table for each in self.trial.changes if not (each.is_foreign or each.expires)}
+        has_worked = self.usual and lasting & self.used_tables
         for change in mismatch.surplus:
             if change.verb != "new" or change.store not in ("table", "redis"):
                 continue
-            if change.table not in self.used_tables and not (is_locked_out and mismatch.missing + self.usual == []):
+            if change.table not in self.used_tables and (has_worked or not is_locked_out):
                 yield change
             elif is_among(change.table, self.trial.written_after_fault) and not is_locked_out:
                 words = {(change.table, path, seen) for path, seen in self.comparison.seen(change).items()}
-                if any(isinstance(word[2], str) for word in words - states):
+                if any(isinstance(word[2], str) for word in words - self.comparison.values):
                     yield change
 
     def _copies(self, mismatch: Mismatch) -> list[Change]:

@@ -12,7 +12,7 @@ not, such as a trial for which no time was left.
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Literal
+from typing import Literal, get_args
 
 from msgspec.structs import replace
 
@@ -26,12 +26,16 @@ from chaosctl.analysis.trials.causes import Cause, Suspect, group_by_cause, susp
 from chaosctl.analysis.trials.comparison import by_growth, by_presence
 from chaosctl.analysis.trials.excuses import is_among
 from chaosctl.analysis.trials.judge import Judge, Judgement, judge_trials
+from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
-from chaosctl.experiment.model import ExpectTable
+from chaosctl.experiment.model import ExpectTable, Race
 from chaosctl.support.errors import ExitCode
 
 MAX_ROWS = 12
+
+GAPS_OF_PLAIN_RUNS = ("not-started/", "no-effect/", "incomplete", BUSY_MACHINE)
+"""Prefixes of gaps that any other run would report. In a search, the plan decides which missed trials matter."""
 
 
 def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectTable) -> ApplicationExploration:
@@ -48,6 +52,8 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
     requests = _tried_requests(search, judge.warm_up, judgements)
     tested = [judge.warm_up.request(request.name) for request in requests]
     gaps = [*reasons(UnlabelledTraffic), *_missing_trials(search, judgements), *_unseen_changes(judge, tested)]
+    run_gaps = [gap for number in searching if judged[number][1] for gap in coverage_gaps(runs[number].recording)]
+    gaps += dict.fromkeys(gap.text for gap in run_gaps if not gap.cause.startswith(GAPS_OF_PLAIN_RUNS))
     checks = [check for number in searching for check in _other_checks(runs[number], judged[number][1])]
     tried = sum(not each.trial.missed for each in judgements)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
@@ -61,7 +67,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         why=f"Interrupted. {why}" if search.is_interrupted else why,
         is_interrupted=search.is_interrupted,
         requests=requests,
-        planned=len(search.plan),
+        planned=len(search.plan) - len(_replaced(search)),
         tried=tried,
         findings=findings,
         accepted=[
@@ -116,6 +122,8 @@ def _findings(
                 repeated[trial.name] = suspect or repeated.get(trial.name)
             elif suspect and not search.runs[number].repeats:
                 suspects.append(suspect)
+    names = {suspect.name for suspect in suspects}
+    suspects += [again for again in repeated.values() if again and again.name not in names]
 
     # A repetition gets the whole wait, so it shows best what is wrong. Trials that got less follow it.
     shown: list[Suspect] = []
@@ -124,7 +132,8 @@ def _findings(
         for suspect in group:
             is_same = again and again.cause.name == suspect.cause.name
             if again and suspect.name == again.name:
-                shown.append(replace(again, cause=suspect.cause) if is_same and len(group) > 1 else again)
+                is_known = is_same and again.cause.subjects <= suspect.cause.subjects
+                shown.append(replace(again, cause=suspect.cause) if is_known and len(group) > 1 else again)
             elif not (again and suspect.is_cut_short and not is_same):
                 shown.append(suspect)
 
@@ -155,7 +164,7 @@ def _finding(cause: Cause, group: list[Suspect], repeated: Mapping[str, Suspect 
         title=symptom.title,
         verdict="fail" if not symptom.doubt and (confirmed or needs_no_repetition) else "unknown",
         cause=str(cause),
-        requests=sorted({each.fault[key] for each in group for key in ("request", "with") if key in each.fault}),
+        requests=sorted({str(each.fault[key]) for each in group for key in ("request", "with") if key in each.fault}),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
         details=details,
         subjects=symptom.subjects,
@@ -192,12 +201,18 @@ def _remarks(judgements: Iterable[Judgement]) -> list[str]:
 # What was tried, and what was not.
 
 
+def _replaced(search: Search) -> list[str]:
+    """Return the races whose fallback has taken their place."""
+    names = {entry.name for entry in search.plan}
+    return [entry.name for entry in search.plan if entry.fallback and entry.fallback.name in names]
+
+
 def _tried_requests(search: Search, warm_up: WarmUp, judgements: list[Judgement]) -> list[TriedRequest]:
     rows = {request.name: TriedRequest(name=request.name) for request in warm_up.requests}
     trials = {each.trial.name: each.trial for each in judgements}
     planned = set()
     for entry in search.plan:
-        for name in rows.keys() & {entry.fault.get("request"), entry.fault.get("with")}:
+        for name in rows.keys() & {str(entry.fault.get(key)) for key in ("request", "with")}:
             planned.add(name)
             if (trial := trials.get(entry.name)) is None:
                 rows[name].left += 1
@@ -243,6 +258,9 @@ def _unseen_changes(judge: Judge, tested: list[KnownRequest]) -> Iterator[str]:
         yield "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
         return
     for request in tested:
+        varying = judge.comparison([request.name]).unsteady if not request.has_outcomes else ()
+        for name in sorted(table for store, table, _verb in varying if store in ("call", "mail")):
+            yield f"{request.name} calls {name} more or less often even without a fault. To allow that, use `ignore`."
         for table in filter(lambda table: is_among(table, warm_up.too_large), sorted(request.writes)):
             yield f"{request.name} writes to {table}, which is too large to compare."
     for request in blind:
@@ -269,7 +287,11 @@ def _not_compared(judges: list[Judge], tested: list[KnownRequest], ignore: Seque
                 continue
             if not _compared_changes(judge, request):
                 names["Requests without a change that could be compared"].add(request.name)
-            names["Tables whose number of changes varies"].update(table for _, table, _ in comparison.unsteady)
+            for race in (None, *get_args(Race)):
+                unsteady = judge.comparison(
+                    [request.name, *(request.neighbours if race == "together" else ())], race
+                ).unsteady
+                names["Tables whose number of changes varies"].update(table for _, table, _ in unsteady)
             names["Values that vary without a fault, such as IDs"].update(
                 f"{kind[1]}.{path}"
                 for (kind, path), view in comparison.views.items()

@@ -16,6 +16,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
+from itertools import compress
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -36,7 +37,7 @@ from chaosctl.analysis.history.trials import (
     WarmedUp,
     WarmUp,
 )
-from chaosctl.analysis.trials.comparison import Comparison, Difference, Mismatch, kind_of
+from chaosctl.analysis.trials.comparison import Comparison, Difference, Kind, Mismatch, kind_of
 from chaosctl.analysis.trials.excuses import Excuses, is_among
 
 LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
@@ -98,8 +99,8 @@ class Judge:
         self.warm_up = warm_up
         self.samples: list[Sample] = []
         self.restarts: dict[str, list[Change]] = {}
-        self._ignore = ignore
-        self._comparisons: dict[frozenset[str], tuple[int, Comparison]] = {}
+        self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
+        self._comparisons: dict[tuple[frozenset[str], str | None], tuple[int, Comparison]] = {}
 
     def judge(self, trial: Trial) -> Judgement:
         if trial.missed or trial.fault.get("burst") or not trial.answers:  # A burst tests only the recovery.
@@ -129,25 +130,32 @@ class Judge:
         """Return whether an answer is not the usual one."""
         return not _is_like(answer, [sample.answers[0] for sample in self.samples_of([request])])
 
-    def comparison(self, requests: Sequence[str]) -> Comparison:
-        """Return how the changes of these requests are compared."""
+    def comparison(self, requests: Sequence[str], race: str | None = None) -> Comparison:
+        """Return how the changes of these requests are compared, if they are sent once or in this way.
+
+        Only those samples count. A bug may show by chance in a sample, which must not blind all other trials.
+        """
         names = frozenset(requests)
-        if self._comparisons.get(names, (-1,))[0] != len(self.samples):
-            orders = {(tuple(each.requests), each.race) for each in self.samples if names.issuperset(each.requests)}
+        if self._comparisons.get((names, race), (-1,))[0] != len(self.samples):
+            samples = [each for each in self.samples if names.issuperset(each.requests) and each.race in (None, race)]
+            orders = {(tuple(each.requests), each.race) for each in samples}
             groups = [[self.own(each.changes, names) for each in self.samples_of(*order)] for order in orders]
-            self._comparisons[names] = len(self.samples), Comparison(groups)
-        return self._comparisons[names][1]
+            self._comparisons[names, race] = len(self.samples), Comparison(groups)
+        return self._comparisons[names, race][1]
 
     def own(self, changes: Sequence[Change], requests: frozenset[str]) -> list[Change]:
         """Return the changes that count for these requests, without those of the background and of earlier requests."""
         samples = [sample for sample in self.samples if requests.issuperset(sample.requests)]
-        usual = Counter(kind for each in samples for kind in {kind_of(row) for row in each.changes if row.is_foreign})
+        shared: set[Kind] = set()
+        for name in requests:
+            kinds = [{kind_of(row) for row in each.changes if row.is_foreign} for each in self.samples_of([name])]
+            shared.update(set.intersection(*kinds) if kinds else ())
         own_tables = {change.table for sample in samples for change in sample.changes if not change.is_foreign}
         restless = set(map(kind_of, self.warm_up.idle_changes))
 
         def counts(change: Change) -> bool:
             if change.is_foreign:  # Unless every sample has such a row: then it is shared, and names its first user.
-                return usual[kind_of(change)] == len(samples)
+                return kind_of(change) in shared
             is_others_job = change.table not in own_tables and is_among(change.table, self.warm_up.polled)
             return change.verb == "new" or not is_others_job
 
@@ -179,6 +187,7 @@ class Judge:
 
     def _without_ignored(self, change: Change) -> Change | None:
         def is_ignored(name: str) -> bool:
+            name = name.replace("[]", "")
             return any(fnmatchcase(name, each) or fnmatchcase(name, f"{each}.*") for each in self._ignore)
 
         if not self._ignore:
@@ -200,7 +209,9 @@ class Judge:
             has_failed = [self.has_failed(first, answer) for answer in trial.answers]
         else:
             racers = [trial.requests, trial.requests[::-1]]
-            orders = [("One after the other", self.samples_of(names, trial.race)) for names in racers]
+            serial = [self.samples_of(names, trial.race) for names in racers]
+            fitting = list(compress(serial, map(_lets_winners_win, serial, (trial.answers, trial.answers[::-1]))))
+            orders = [("One after the other", samples) for samples in fitting or serial]
             has_failed = [self._has_lost_race(trial, position) for position in range(len(trial.answers))]
             for names, has_other_failed in zip(racers, has_failed[::-1], strict=False):
                 alone = self.samples_of(names, "together") if trial.race == "together" else self.samples_of([first])
@@ -226,17 +237,19 @@ class Judge:
             return Symptom(kind="wiped", title=title, subjects=wiped), []
         if any(self.warm_up.request(name).has_outcomes for name in names):
             return None, []
-        comparison = self.comparison(trial.requests)
+        references = list(self._references(trial))
+        if not any(each.wording for each in references):
+            return Symptom(kind="lost", title=f"{_how_sent(trial)}: it has no samples.", doubt="They are lost."), []
+        comparison = self.comparison(trial.requests, trial.race or ("twice" if len(trial.answers) > 1 else None))
         found = self.own(trial.changes, names)
-        restart = self.own(self.restarts.get(trial.fault.get("target", ""), []), names)
+        restart = self.own(self.restarts.get(str(trial.fault.get("target")), []), names)
         calls = [(each.table, each.idempotency_key) for each in trial.changes if each.idempotency_key]
         remarks = ["a stub got the same call again, with the same idempotency key"] * (len(set(calls)) < len(calls))
 
-        # Redis shares no transaction with the rest, so it may fit another reference. It may also count each attempt,
-        # and no sample has more than two.
-        for in_redis in (False, True) if len(trial.answers) <= 2 else (False,):
+        # Redis shares no transaction with the rest, so it may fit another reference.
+        for in_redis in (False, True):
             results = []
-            for reference in self._references(trial):
+            for reference in references:
                 usual = self.own(reference.changes, names)
                 ours, theirs = (
                     [each for each in side if (each.store == "redis") == in_redis] for side in (found, usual)
@@ -247,8 +260,6 @@ class Judge:
                 # "It changes nothing" would not show a reader what is missing.
                 rank = mismatch.size > 0, not reference.wording and mismatch.size > 0, mismatch.size, len(notes)
                 results.append((rank, mismatch, notes, reference.wording, usual))
-            if not results:
-                break
             _rank, mismatch, notes, wording, usual = min(results, key=lambda result: result[0])
             if mismatch.size:
                 return self._wrong_changes(trial, comparison.differences(mismatch, usual), wording), []
@@ -287,15 +298,19 @@ class Judge:
         is_repeated = trial.race == "twice" or (trial.race is None and len(trial.answers) > 1)
         if is_repeated and not self.warm_up.request(trial.requests[0]).is_idempotent:
             return None
-        symptoms = [_wrong_effects(trace, self.warm_up.contracts[trace.operation]) for trace in trial.traces]
+        contracts = self.warm_up.contracts
+        symptoms = [
+            _wrong_effects(each, contracts[each.operation]) for each in trial.traces if each.operation in contracts
+        ]
         return min(filter(None, symptoms), key=lambda symptom: symptom.may_heal, default=None)
 
     def _impossible_answers(self, trial: Trial, remarks: list[str]) -> Symptom | None:
         """Judge a race whose data is right. Add to `remarks` what is harmless."""
+        unrefused = [position for position, answer in enumerate(trial.answers) if not answer.is_refusal]
+        if trial.has_deadlock and any(self._has_lost_race(trial, position) for position in unrefused):
+            title = f"{_how_sent(trial)}: the database found a deadlock, and a client got the error."
+            return Symptom(kind="deadlock", title=title)
         if any(answer.is_error for answer in trial.answers):
-            if trial.has_deadlock:
-                title = f"{_how_sent(trial)}: the database found a deadlock, and a client got the error."
-                return Symptom(kind="deadlock", title=title)
             remarks.append("a race ends with a server error, but the data is right")
             return None
 
@@ -337,6 +352,12 @@ def _is_like(answer: Answer, usual: Sequence[Answer]) -> bool:
     return not answer.is_error and (answer.shape in shapes or len(shapes) > 1)
 
 
+def _lets_winners_win(order: Sequence[Sample], answers: Sequence[Answer]) -> bool:
+    """Return whether an order refuses none of the requests that have succeeded in a race."""
+    pairs = zip(order[0].answers if order else (), answers, strict=False)
+    return all(raced.is_refusal or raced.is_error for usual, raced in pairs if usual.is_refusal)
+
+
 def _is_turned_down(second: Answer, if_first: Sequence[Answer]) -> bool:
     """Return whether the later request of a sample was refused: by its status, or by its shape with the same status."""
     return second.is_refusal or (second.status == if_first[0].status and not _is_like(second, if_first))
@@ -363,7 +384,7 @@ def _how_sent(trial: Trial) -> str:
 
 def _wrong_effects(trace: TracedId, contract: Contract) -> Symptom | None:
     details = ["Found {}.".format(", ".join(f"{count} x {effect}" for effect, count in trace.counts.items()))]
-    if repeated := contract.repeated_effects(trace.counts):
+    if repeated := contract.repeated_effects(Counter(trace.counts)):
         count = trace.counts[repeated[0]]
         title = f'"{repeated[0]}" happened {"twice" if count == 2 else f"{count} times"}.'
         return Symptom(kind="doubled", title=title, details=details, subjects=repeated, is_traced=True)
@@ -397,7 +418,7 @@ def _outage(trial: Trial) -> Symptom | None:
 def _hang(trial: Trial) -> Symptom | None:
     if not trial.hung_s:
         return None
-    program, stub = (trial.fault["when"].get(end, "a service") for end in ("to", "from"))
+    program, stub = (str(trial.fault.get("when", {}).get(end, "a service")) for end in ("to", "from"))
     title = f"{trial.requests[0]}: {program} still waited for {stub} after {trial.hung_s:.0f} s. It needs a timeout."
     return Symptom(kind="hangs", title=title, subjects=[stub])
 

@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import blake2b
+from math import fsum
 
 from msgspec.structs import replace
 
@@ -38,6 +39,9 @@ _ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 _FIELD = re.compile(r"[A-Za-z_$@(][A-Za-z_ .)\[\]-]{0,39}\d{0,2}")
 """Any other key of a JSON object is data, such as an ID."""
+_TOKEN = re.compile(
+    r"(?=[\w+-]*\d[\w+-]*\d)[\w+-]{16,}|(?=[\w+-]*[a-z][A-Z])(?![A-Za-z]*(?:Error|Exception))[\w+-]{24,}"
+)
 _STATE = re.compile(r"[A-Za-z][A-Za-z_ -]{0,23}")
 
 Row = Mapping[str, object]
@@ -73,10 +77,13 @@ class Flattener:
         for column, value in row.items():
             for path, leaf in self._leaves(column, value, depth=0):
                 leaves[path].append(leaf)
-        return {
-            path: " ".join(sorted(map(str, found))) if "[]" in path or ".*" in path else found[0]
-            for path, found in leaves.items()
-        }
+        cells: dict[str, Cell] = {path: found[0] for path, found in leaves.items()}
+        for path, found in leaves.items():
+            if "[]" in path or ".*" in path:
+                cells[path] = " ".join(sorted(map(str, found)))
+                if numbers := [leaf for leaf in found if isinstance(leaf, float)]:
+                    cells[f"{path}.sum"] = fsum(numbers)  # Only a number shows by how much a shared count has moved.
+        return cells
 
     def without_ids(self, text: str, symbol: str = ID) -> str:
         return _ANY_ID.sub(lambda found: symbol if found[0] in self.all_ids else found[0], text)
@@ -116,6 +123,7 @@ class Redactor:
     def __init__(self) -> None:
         self._key = secrets.token_bytes(16)
         self._state_columns: set[tuple[str, str]] = set()
+        self._random_columns: set[tuple[str, str]] = set()
 
     def learn(self, samples: Sequence[Sequence[Change]]) -> None:
         """Find the columns with states, in the samples of one request."""
@@ -125,6 +133,11 @@ class Redactor:
             for column, texts in first.items()
             if all(map(_STATE.fullmatch, texts)) and others and all(each[column] == texts for each in others)
         )
+        # Another request may keep tokens in the same column: each of its samples then has a text of its own.
+        self._random_columns.update(
+            column for column in first if others and all(each[column] - first[column] for each in others)
+        )
+        self._state_columns -= self._random_columns
 
     def redact(self, changes: Sequence[Change]) -> list[Change]:
         return [
@@ -137,6 +150,10 @@ class Redactor:
             )
             for change in changes
         ]
+
+    def redact_output(self, line: str) -> str:
+        """Return a line of a scenario's output, without what looks like a token, and without long rulers."""
+        return _TOKEN.sub(lambda found: self.digest(found[0]), re.sub(r"([=_-])\1{3,}", r"\1\1\1", line))
 
     def digest(self, text: str) -> str:
         return DIGEST_MARK + blake2b(text.encode(errors="replace"), key=self._key, digest_size=4).hexdigest()

@@ -114,7 +114,8 @@ class Trials:
                 MAX_OUTCOME_ATTEMPTS if self._judge.warm_up.request(fault.request or "").has_outcomes else 2
             ):
                 trial = await self._try(fault.model_copy(update={"count": None}), known_causes)
-                if not trial.missed or trial.is_serialized or trial.outage:
+                # A request that overtakes another may take another path, and would do so again.
+                if not trial.missed or trial.is_serialized or trial.outage or trial.race == "together":
                     break
             self.application.journal.event(TrialEnded, trial=trial)
             judgement = self._judge.judge(trial)
@@ -209,7 +210,8 @@ class Trials:
         ):  # The last reading must not judge them again.
             self.application.judged_ids.update(trace.id for trace in trial.traces)
         if not (symptom or trial.missed) and self._may_go_on(trial, copies.steps) and not fault.extra_requests():
-            trial.scenario_output = await copies.finish(injection.replies)
+            output = await copies.finish(injection.replies)
+            trial.scenario_output = output and list(map(self._sampler.redactor.redact_output, output))
 
     def _may_go_on(self, trial: Trial, steps: Sequence[Step]) -> bool:
         """Return whether the scenario has got answers that it expects, or that it gets in the other order."""
