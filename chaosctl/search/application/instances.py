@@ -31,6 +31,8 @@ from chaosctl.support import masking
 from chaosctl.support.errors import BadInput, RunError
 
 POLL_S = 0.05
+PENDING_POLL_S = 0.5
+"""For a job that has no worker yet. There may be hundreds."""
 
 END_TIMEOUT_S = 120.0
 """An instance that is still there this long after its interruption is killed. Its supervisor then cleans up."""
@@ -235,7 +237,7 @@ class _RemoteInstance:
             if channel.heard_s is None and self._cluster.is_deserted():
                 raise ConnectionError("no worker is left")
             with suppress(queue.Empty):
-                channel.put(self._orders.get(timeout=POLL_S))
+                channel.put(self._orders.get(timeout=POLL_S if channel.heard_s else PENDING_POLL_S))
                 if channel.heard_s is None:  # Only an interruption comes before the job has found a worker.
                     return Ended()
 

@@ -90,7 +90,7 @@ def test_the_jobs_end_with_the_command(cluster, number):
     assert_nothing_stays()
 
 
-def test_a_worker_says_what_it_lacks_and_gets_no_secret(cluster):
+def test_a_worker_says_what_it_lacks_and_gets_no_secret(cluster, monkeypatch):
     def error_of(*arguments, **variables):
         process = chaosctl(*arguments, "--dask", cluster.scheduler_address, **variables)
         assert process.returncode == ExitCode.BAD_INPUT, process.stderr
@@ -108,3 +108,10 @@ def test_a_worker_says_what_it_lacks_and_gets_no_secret(cluster):
     option = "--set=system.services.api.environment.PASSWORD=hunter22"
     assert "CHAOSCTL_SECRET_PASSWORD is not set" in error_of("explore", "till.toml", option)
     assert "WORD is not set" in error_of("explore", "till.toml", option.replace("hunter22", '"${WORD}"'), WORD="x")
+
+    # Through this link, the command and the workers see different folders, as on two machines.
+    monkeypatch.chdir("bin")
+    write_till(OTHER="version")
+    assert "differs from the file" in error_of("explore", "/proc/self/cwd/till.toml")
+    Path("../till.toml").unlink()
+    assert "no such file" in error_of("explore", "/proc/self/cwd/till.toml")

@@ -172,10 +172,10 @@ def test_the_instances_of_a_search_share_one_build(monkeypatch, tmp_path_factory
     spy.chmod(0o755)
     monkeypatch.setenv("PATH", str(spy.parent), prepend=os.pathsep)
 
-    process = chaosctl("explore", "compose.yaml", "--json", "--workers=2", MIGRATE, *REDEEM)
+    process = chaosctl("explore", "compose.yaml", "--json", "--workers=2", "--limit=6", MIGRATE, *REDEEM)
 
     result = json.loads(process.stdout)
-    assert (result["verdict"], result["gaps"], bool(result["findings"][0]["file"])) == ("fail", [], True)
+    assert (result["verdict"], bool(result["findings"][0]["file"])) == ("fail", True)
     assert "instance" not in process.stderr
     assert len(re.findall(r" build$", spy.with_suffix(".log").read_text(), re.MULTILINE)) == 1
 
