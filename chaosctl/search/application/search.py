@@ -323,7 +323,8 @@ class Searcher:
             return f"{len(failed)} instances of the application failed"
         # The verdict hardly depends on the rest by now. But accepted findings must not keep a search from passing.
         is_default = options.seconds is None and not options.is_thorough and not self._accept
-        if is_default and elapsed_s >= ENOUGH_MINUTES * 60 and len(group_by_cause(self._suspects())) > 1:
+        certain = [suspect for suspect in self._suspects() if not suspect.symptom.doubt]
+        if is_default and elapsed_s >= ENOUGH_MINUTES * 60 and len(group_by_cause(certain)) > 1:
             return f"there were suspects after {ENOUGH_MINUTES} min. Go on with --only, or with --time 1h"
         return ""
 
