@@ -103,8 +103,13 @@ def save_exploration(exploration: ApplicationExploration) -> None:
 def _noting_signals() -> Iterator[threading.Event]:
     """Turn Ctrl-C and SIGTERM into an event. An exception could lose a report, and a second one all suspects."""
     event = threading.Event()
+
+    def note(_number: int, _frame: object) -> None:
+        if not event.is_set():  # A second signal may come while the first holds the event's lock.
+            event.set()
+
     numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
-    previous_handlers = {number: signal.signal(number, lambda *_: event.is_set() or event.set()) for number in numbers}
+    previous_handlers = {number: signal.signal(number, note) for number in numbers}
     try:
         yield event
     finally:

@@ -264,9 +264,9 @@ class Searcher:
         """Give work to the idle instances, and start and end instances. Return whether the search goes on."""
         self._compare_warm_ups()
         for worker in self._active(repeats=False):
-            if not self._has_trials() and not worker.trial:
+            if not worker.is_warm and not self._has_trials():
                 worker.dismiss()
-            elif worker.is_warm and not worker.trial and (trial := self._next_trial()):
+            elif worker.is_warm and not worker.trial and self._has_trials() and (trial := self._next_trial()):
                 worker.give(trial, {cause for _, done in self._results() for cause in done.known_causes})
                 self._first_trial_s = self._first_trial_s or time.monotonic()
                 busy_count = sum(bool(each.trial) for each in self._active(repeats=False))
@@ -274,6 +274,11 @@ class Searcher:
         if self._has_trials() and self._needs_instance():
             self._start_if_possible(repeats=False)
         self._repeat_suspects()
+        # The images of a Compose project go with their last instance, and one that is starting would build them again.
+        is_awaited = not self._cluster and any(not each.up for each in self._active(repeats=True))
+        for worker in self._active(repeats=False):
+            if not (worker.trial or is_awaited or self._has_trials()):
+                worker.dismiss()
         self._show()
         return bool(self._present())
 
@@ -366,7 +371,7 @@ class Searcher:
             return
         if others := self._present():
             is_crashing = any(each.trial and each.trial.fault["kind"] == "crash" for each in others)
-            is_safe = self._runs_twice or (all(each.up for each in others) and not is_crashing)
+            is_safe = self._runs_twice or (all(each.up for each in self._active()) and not is_crashing)
             if self._max_workers <= 1 or not is_safe or (self._capacity and not self._capacity.has_room(len(others))):
                 return
         if repeats:
