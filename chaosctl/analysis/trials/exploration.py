@@ -54,6 +54,8 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
     gaps = [*reasons(UnlabelledTraffic), *_missing_trials(search, judgements), *_unseen_changes(judge, tested)]
     run_gaps = [gap for number in searching if judged[number][1] for gap in coverage_gaps(runs[number].recording)]
     gaps += dict.fromkeys(gap.text for gap in run_gaps if not gap.cause.startswith(GAPS_OF_PLAIN_RUNS))
+    if not search.is_interrupted and any(judged[number][1] and not runs[number].verdict for number in searching):
+        gaps.append("An instance was lost before its last readings.")
     checks = [check for number in searching for check in _other_checks(runs[number], judged[number][1])]
     tried = sum(not each.trial.missed for each in judgements)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
