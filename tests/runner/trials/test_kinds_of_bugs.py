@@ -36,7 +36,7 @@ KINDS = [
     Kind("JSON document", "POST prefer/ID/dark; POST prefer/ID/large", "race: things"),
     Kind("last item", "POST buy/ID/ann; POST buy/ID/ben", "race: records, things"),
     Kind("write skew", "POST resign/ID/ann; POST resign/ID/ben", "race: members"),
-    Kind("cancel against pay", "POST pay/ID; POST cancel/ID", "race: records, things"),
+    Kind("cancel against pay", "POST pay/ID; POST cancel/ID", "and POST /pay/*, race: answers"),
     Kind("link that works twice", "GET login/ID", "race: records"),
     Kind("deadlock", "POST transfer/ID/ann; POST transfer/ID/ben", "deadlock"),
     Kind("stale cache", "GET show/ID; POST close/ID; GET show/ID | grep closed", "after a race", "CACHE_URL"),
