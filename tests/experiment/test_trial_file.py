@@ -47,3 +47,8 @@ def test_a_copy_beside_another_checkout_tests_that_checkout(tmp_path):
 def test_an_error_points_to_the_trial_file(right, wrong, line_and_message):
     with pytest.raises(BadInput, match=line_and_message):
         load(TRIAL.replace(right, wrong), catalogue())
+
+
+@pytest.mark.parametrize("keys", ["hang = true", 'race = "together"\nwith = "order"', 'race = "twice"'])
+def test_a_delay_that_holds_a_message_needs_no_amount(keys):
+    assert load(TRIAL.replace('"reset"', '"delay"') + keys, catalogue()).trials
