@@ -22,6 +22,14 @@ CAUSES = {
         "missing: action": 6,
         "missing: action, repository": 2,
     },
+    # Oscar 4.2.1 accepts a voucher for a basket that is being checked out at the full price. It also counts the uses
+    # of a voucher by reading and writing back (django-oscar#4580).
+    "oscar": {
+        "POST /api/basket/add-voucher/ and POST /api/checkout/, race: offer_conditionaloffer, order_line, "
+        "order_lineprice, order_order, order_orderdiscount, order_orderlinediscount, voucher_voucher, "
+        "voucher_voucherapplication": 4,
+        "POST /api/checkout/, race: offer_conditionaloffer, voucher_voucher": 2,
+    },
     # Celery on RabbitMQ acknowledges before the work. Only the crash between the two loses it.
     "celery-early-ack": {"missing: exports": 1},
     # Two replicas claim rows with SKIP LOCKED, and send a mail for each. That is correct.
