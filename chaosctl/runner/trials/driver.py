@@ -36,7 +36,7 @@ from chaosctl.runner.trials.late_work import LateWork
 from chaosctl.runner.trials.playback import Diverged, Step
 from chaosctl.runner.trials.probes import Probes, needs_probes
 from chaosctl.runner.trials.samples import SAMPLE_COUNT, Sampler, WaitingCopies
-from chaosctl.runner.trials.warm_up import MAX_OUTCOME_ATTEMPTS, Learner
+from chaosctl.runner.trials.warm_up import MAX_OUTCOME_ATTEMPTS, WarmUpRun
 
 STUCK = "stuck"
 """Among the known causes: an outage has had the whole time."""
@@ -85,11 +85,11 @@ class Trials:
         async with trio.open_nursery() as nursery:
             self._sampler = Sampler(self.application, self.watcher, self.client, nursery)
             self._judge = self._sampler.judge
-            learner = Learner(self._sampler, self._say)
-            await learner.discover_steps()
+            warm_up = WarmUpRun(self._sampler, self._say)
+            await warm_up.discover_steps()
             if queue:
                 queue.is_up(None)
-            journal.event(WarmedUp, warm_up=await learner.learn())
+            journal.event(WarmedUp, warm_up=await warm_up.learn())
             if queue:
                 queue.is_up(self._judge.warm_up)
             while queue and not self._is_broken and (queued := await queue.take()):

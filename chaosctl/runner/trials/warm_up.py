@@ -41,7 +41,7 @@ NEIGHBOURS = 2
 """A request may race with this many of those after it."""
 
 
-class Learner:
+class WarmUpRun:
     """Fills in the sampler's steps, and what its judge and its client know. `say` shows what it waits for."""
 
     def __init__(self, sampler: Sampler, say: Callable[[str], None]) -> None:
