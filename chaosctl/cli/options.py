@@ -47,6 +47,6 @@ Dask = Annotated[str | None, typer.Option(metavar="ADDRESS", help="Run on the Da
 Workers = Annotated[
     int | None,
     typer.Option(
-        min=1, metavar="NUMBER", help="Number of processes, or of instances of an application. Default: by the cores."
+        min=1, metavar="NUMBER", help="Number of processes, or of an application's instances. Default: automatic."
     ),
 ]

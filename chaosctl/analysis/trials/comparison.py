@@ -135,7 +135,11 @@ class Comparison:
         """Return a mismatch for a reader, the most telling first. `usual` are all changes of its sample."""
         surplus, missing, totals = _by_kind(mismatch.surplus), _by_kind(mismatch.missing), _by_kind(usual)
         found: list[Difference] = []
-        for kind in sorted(surplus.keys() | missing.keys(), key=lambda each: (get_args(Store).index(each[0]), each)):
+
+        def rank(kind: Kind) -> tuple[int, bool, Kind]:
+            return get_args(Store).index(kind[0]), len(surplus[kind]) == len(missing[kind]), kind
+
+        for kind in sorted(surplus.keys() | missing.keys(), key=rank):
             if len(surplus[kind]) == len(missing[kind]):
                 found += self._different_cells(surplus[kind], missing[kind])
             else:

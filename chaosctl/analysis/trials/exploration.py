@@ -52,10 +52,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
     requests = _tried_requests(search, judge.warm_up, judgements)
     tested = [judge.warm_up.request(request.name) for request in requests]
     gaps = [*reasons(UnlabelledTraffic), *_missing_trials(search, judgements), *_unseen_changes(judge, tested)]
-    run_gaps = [gap for number in searching if judged[number][1] for gap in coverage_gaps(runs[number].recording)]
-    gaps += dict.fromkeys(gap.text for gap in run_gaps if not gap.cause.startswith(GAPS_OF_PLAIN_RUNS))
-    if not search.is_interrupted and any(judged[number][1] and not runs[number].verdict for number in searching):
-        gaps.append("An instance was lost before its last readings.")
+    gaps += _gaps_of_runs(search, [runs[number] for number in searching if judged[number][1]])
     checks = [check for number in searching for check in _other_checks(runs[number], judged[number][1])]
     tried = sum(not each.trial.missed for each in judgements)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
@@ -237,6 +234,14 @@ def _missing_trials(search: Search, judgements: list[Judgement]) -> Iterator[str
             covered.add(entry.covers)  # One sentence is enough for all its trials.
             yield f"A trial did not happen: {entry.name}. The reason: {trial.missed}."
     yield from dict.fromkeys(f"The changes could not be read: {each.unread}" for each in trials.values() if each.unread)
+
+
+def _gaps_of_runs(search: Search, runs: list[StoredRun]) -> list[str]:
+    gaps = [gap for run in runs for gap in coverage_gaps(run.recording)]
+    texts = [gap.text for gap in gaps if not gap.cause.startswith(GAPS_OF_PLAIN_RUNS)]
+    if not search.is_interrupted and not all(run.verdict for run in runs):
+        texts.append("An instance was lost before its last readings.")
+    return list(dict.fromkeys(texts))
 
 
 def _not_raced(search: Search, tested: list[KnownRequest], judgements: list[Judgement]) -> Iterator[str]:

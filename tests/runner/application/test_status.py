@@ -60,7 +60,7 @@ def test_the_caller_gets_the_status_and_the_service_gets_nothing(run, fault, cod
         row for row in run.sent.values() if (row.connection, row.exchange) == (hit.sent.connection, hit.sent.exchange)
     ]
     assert [row.type for row in exchange] == [hit.sent.type, f"error answer to {hit.sent.type}"]
-    assert fault_clause(hit.fault, all_nodes=(), leader=None).endswith(f"status {code}")
+    assert fault_clause(hit.fault, all_nodes=(), roles={}).endswith(f"status {code}")
 
 
 @pytest.mark.parametrize("message", ["order", "answer to POST /pay"])

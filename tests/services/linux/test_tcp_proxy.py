@@ -295,7 +295,11 @@ class ByteLabeller:
 
     def open(self, *_ends):
         return SimpleNamespace(
-            read=self.read, unfinished_start=lambda: None, delivered=lambda _message: None, close=lambda: None
+            read=self.read,
+            unfinished_start=lambda: None,
+            delivered=lambda _message: None,
+            client_left=lambda: None,
+            close=lambda: None,
         )
 
     def read(self, data, **_direction):
