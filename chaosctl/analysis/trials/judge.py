@@ -426,7 +426,8 @@ def _hang(trial: Trial) -> Symptom | None:
 def _failed_scenario(trial: Trial) -> Symptom | None:
     if (lines := trial.scenario_output) is None:
         return None
-    errors = [line for line in lines if re.search(r"(?i)assert|error|expected", line)]
+    # A bare "AssertionError" says less than the statement above it.
+    errors = [line for line in lines if re.search(r"(?i)assert|error|expected", line) and " " in line.strip()]
     marked = [line.removeprefix("E ") for line in lines if line.startswith("E ")]  # As pytest prints an assertion.
     assertion = (marked[:1] or errors[-1:] or lines[-1:] or ["It printed nothing."])[0].strip()
     details = [f"{_how_sent(trial)}. The scenario went on, and ended with:", *lines]

@@ -14,6 +14,7 @@ Each has these steps:
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple, Protocol
 
 import trio
@@ -142,7 +143,7 @@ class Trials:
             trial.missed = str(error)
             await self._probe(trial, known_causes)
 
-        if trial.scenario_output is not None and not await self._is_scenario_right(steps, race):
+        if trial.scenario_output is not None and not await self._is_scenario_right(steps, trial):
             trial.scenario_output = None
         if (symptom := self._judge.judge(trial).symptom) and not trial.is_cut_short and not self._is_broken:
             await self._recheck(fault, trial, steps, symptom)
@@ -221,16 +222,21 @@ class Trials:
         has_error = any(answer.is_error for answer in trial.answers)
         return not has_error and not any(self._judge.has_failed(step.name, answer) for step, answer in judged)
 
-    async def _is_scenario_right(self, steps: list[Step], race: Race | None) -> bool:
-        """Return whether the scenario passes with the same requests and no fault. It may not expect a second one."""
-        if (*steps, race) not in self._passes_scenario:
-            orders = [order for order, _ in self._orders(steps, race)] if race == "together" else [steps]
-            if any(step.is_safe for step in steps):  # The scenario gets no answer from the other order: see `finish`.
-                orders = orders[:1]
-            self._passes_scenario[*steps, race] = all(
-                [await self._sampler.passes_scenario(each, race) for each in orders]
-            )
-        return self._passes_scenario[*steps, race]
+    async def _is_scenario_right(self, steps: list[Step], trial: Trial) -> bool:
+        """Return whether the scenario passes with the same requests and no fault, in each order that fits the answers.
+
+        It may not expect a second request, or that its own comes second.
+        """
+        if (*steps, trial.race) not in self._passes_scenario:
+            is_overtaken = [False]
+            if trial.race == "together" and any(step.is_safe for step in steps):
+                # The scenario gets no answer from the other order: see `Playback.finish`.
+                is_overtaken = [steps[0].number > steps[1].number]
+            elif trial.race == "together" or (trial.race and trial.answers[0].status == trial.answers[1].status):
+                is_overtaken.append(True)
+            passes = partial(self._sampler.passes_scenario, steps, trial.race)
+            self._passes_scenario[*steps, trial.race] = all([await passes(is_overtaken=each) for each in is_overtaken])
+        return self._passes_scenario[*steps, trial.race]
 
     async def _probe(self, trial: Trial, known_causes: set[str]) -> None:
         outage = await Probes(self._sampler, trial, self._say).find_outage(

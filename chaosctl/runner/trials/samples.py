@@ -139,11 +139,13 @@ class Sampler:
         self.judge.samples.append(sample)
         self.application.journal.event(Sampled, sample=sample)
 
-    async def passes_scenario(self, steps: Sequence[Step], race: Race | None) -> bool:
-        """Return whether the scenario passes if these steps come one after the other."""
+    async def passes_scenario(self, steps: Sequence[Step], race: Race | None, *, is_overtaken: bool = False) -> bool:
+        """Return whether the scenario passes if these steps come one after the other, or the second one first."""
+        order = -1 if is_overtaken else 1
         with suppress(Diverged):
             async with self.copies_at(steps, race) as copies:
-                return await copies.finish((await self.observe(steps, copies.requests)).replies) is None
+                observation = await self.observe(steps[::order], copies.requests[::order])
+                return await copies.finish(observation.replies[::order]) is None
         return False
 
     async def observe(self, steps: Sequence[Step], requests: list[Request]) -> Observation:

@@ -96,6 +96,10 @@ def cancel(db, key):
 login = pay
 
 
+def number(db, key):
+    return str(db.execute("UPDATE things SET amount = amount + 1 WHERE id = %s RETURNING amount", [key]).fetchone()[0])
+
+
 def transfer(db, key, payer):
     names = [payer, "ben" if payer == "ann" else "ann"]
     for name in names if BUG else sorted(names):

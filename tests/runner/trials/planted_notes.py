@@ -111,8 +111,8 @@ def send_mail():
             if BUG == "rare-mail" and name in mailed and not os.path.exists(os.environ["ONCE"]):
                 os.mknod(os.environ["ONCE"])
                 headers = {}
-            mailed.add(name)
             call(f"http://{os.environ['MAIL']}/mails", "POST", b"", **headers)
+            mailed.add(name)
 
 
 if ROLE == "scenario":

@@ -93,3 +93,12 @@ def test_the_bug_is_found_and_its_twin_passes_the_regression_test_and_a_search(k
     assert run_chaosctl("run", finding["file"]).returncode in (ExitCode.PASSED, ExitCode.UNKNOWN)
     result = explore("bugs.toml", "--workers=1", *only)
     assert result["verdict"] == "pass", result["why"]
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+def test_a_scenario_that_expects_to_come_first_is_not_blamed_when_its_double_click_overtakes_it():
+    require("postgresql", "redis")
+    write_application(Kind("", "POST number/ID | grep 2", ""), bug=False)
+    result = explore("bugs.toml", "--workers=1", "--only=number")
+    assert result["verdict"] == "pass", result["why"]

@@ -119,7 +119,7 @@ def test_a_regression_test_fails_until_the_fix_and_a_finding_can_be_accepted():
         ("none", "postgresql", None),
         ("none", "mariadb", None),
         ("lost-count", "mariadb", "PUT /notes/*, race: totals"),
-        ("stale-cache", "postgresql", "PUT /notes/*, scenario fails after a fault between api and cache"),
+        ("stale-cache", "postgresql", "missing: note:{id}"),
         ("no-key", "postgresql", "PUT /notes/*, doubled: mail"),
         ("drops-mail", "postgresql", "missing: mail"),
     ],
