@@ -8,6 +8,7 @@ The application is the shop in planted_application.py, which explains the bugs. 
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -191,7 +192,8 @@ def test_a_regression_test_passes_after_the_fix():
 def test_exactly_the_bugs_of_the_example_shop_are_found(name, bug, titles):
     result = explore(EXAMPLES / f"shop/{name}.toml", f"--set=system.environment.BUG={bug}")
     assert result["verdict"] == ("fail" if titles else "pass"), result["why"]
-    assert {finding["title"] for finding in result["findings"]} == titles
+    # A crash of the broker may repeat a message more than once.
+    assert {re.sub(r"[0-9]+ times", "twice", finding["title"]) for finding in result["findings"]} == titles
 
 
 @pytest.mark.conformance
