@@ -132,7 +132,7 @@ def test_each_bug_is_found_by_its_cause(bug, kind, cause):
 
 @pytest.mark.conformance
 def test_a_bug_that_shows_only_once_does_not_pass(tmp_path):
-    result = explore_notes("rare-mail", f'--set=system.environment.ONCE="{tmp_path / "once"}"')
+    result = explore_notes("rare-mail", "--workers=1", f'--set=system.environment.ONCE="{tmp_path / "once"}"')
     assert result["verdict"] == "unknown"
     assert "did not happen again" in result["why"]
 
