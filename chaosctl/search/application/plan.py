@@ -53,9 +53,10 @@ def default_plan(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[Plan
         is_new = planner.identity not in known
         known.add(planner.identity)
         trials = [*planner.faults(), *planner.races_with_itself()] if is_new else []
-        for other in planner.neighbours():
-            if (planner.identity, other.identity) not in known:
-                known.add((planner.identity, other.identity))
+        # The distance counts too: of several buyers, only the one just before the first refusal takes the last item.
+        for distance, other in enumerate(planner.neighbours()):
+            if (planner.identity, other.identity, distance) not in known:
+                known.add((planner.identity, other.identity, distance))
                 pair = [*planner.races_with(other), *other.races_with(planner)]
                 if planner.creates_data_of(other):  # That rarely finds something.
                     late_races += pair[:1]
