@@ -227,6 +227,15 @@ def test_neighbours_are_raced_with_each_of_them_held():
     assert pairs == [("pay", "cancel", "together"), ("cancel", "pay", "together")]
 
 
+def test_of_several_like_buyers_the_last_that_succeeds_is_raced_with_the_first_that_is_refused():
+    plan = plan_of(
+        request(SELL, name="buy", neighbours={"buy #2": "", "buy #3": ""}),
+        request(SELL, name="buy #2", neighbours={"buy #3": ""}),
+        request(sql("SELECT stock"), name="buy #3"),
+    )
+    assert ("buy #2", "buy #3") in {(trial.fault["request"], trial.fault.get("with")) for trial in plan}
+
+
 def test_neighbours_that_cannot_overlap_are_not_raced():
     assert not any("with" in trial.fault for trial in neighbours(SELL, SELL, "it needs the answer"))
 
