@@ -114,7 +114,6 @@ class KnownRequest(Record, kw_only=True):
     """Such as `POST /orders/*`, with ` #2` if an earlier request has that name."""
     status: str = ""
     """Of its usual answer."""
-    is_operation: bool = False
     is_safe: bool = False
     """Whether its method promises to change nothing."""
     is_idempotent: bool = False

@@ -192,7 +192,6 @@ class WarmUpRun:
         return KnownRequest(
             name=step.name,
             status=step.status,
-            is_operation=bool(step.scenario.operation),
             is_safe=step.is_safe,
             is_idempotent=step.is_idempotent,
             is_async=step.is_async,
