@@ -11,10 +11,13 @@ exception, so `error_messages.py` turns every other exception into a RunError.
 Nodes run in other processes and cannot raise these errors to the runner. They use the prefixes at the end of this file.
 """
 
+import shlex
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from importlib.util import find_spec
+from pathlib import Path
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -94,6 +97,15 @@ class MissingRequirement(ChaosctlError):
     """A server or a driver that the run needs is not installed; the message says what to install."""
 
     exit_code = ExitCode.UNKNOWN
+
+
+def pip_install_command(*requirements: str) -> str:
+    """Return the shell command that adds packages to the Python of chaosctl. The `pip` in PATH may be another's."""
+    if Path(sys.prefix, "pipx_metadata.json").exists():
+        return shlex.join(["pipx", "inject", "chaosctl", *requirements])
+    if find_spec("pip"):
+        return shlex.join([sys.executable, "-m", "pip", "install", *requirements])
+    return shlex.join(["uv", "pip", "install", "--python", sys.executable, *requirements])  # uv installs no pip.
 
 
 def resolve_all(resolve: Callable[[str], T], names: Iterable[str]) -> list[T]:

@@ -27,7 +27,6 @@ NOT_RUN = {
     "make test": "is what runs this test",
     "pip install .": INSTALLS,
     "pip install '.[cluster]'": INSTALLS,
-    "pip install '.[compose]'": INSTALLS,
     "pip install ./chaosctl-*.whl": INSTALLS,
     "pip wheel --no-deps .": INSTALLS,
     "pip install mfusepy": INSTALLS,

@@ -110,9 +110,11 @@ class Comparison:
 
     def _known_path(self, kind: Kind, path: str) -> str:
         """Return the path of the samples for one with a random key that happens to look like the name of a field."""
+        if (kind, path) in self.views:
+            return path
         names = path.split(".")
         others = (".".join([*names[:position], "*", *names[position + 1 :]]) for position in range(1, len(names)))
-        return next((each for each in (path, *others) if (kind, each) in self.views), path)
+        return next((each for each in others if (kind, each) in self.views), path)
 
     def compared(self, changes: Iterable[Change]) -> list[Change]:
         steady = (change for change in changes if kind_of(change) not in self.unsteady)

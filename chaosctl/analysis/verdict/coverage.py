@@ -33,9 +33,10 @@ from chaosctl.analysis.history.event_types.runner import (
 )
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
+from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT, FaultRow
-from chaosctl.analysis.history.trials import TrialEnded
+from chaosctl.analysis.history.trials import WarmedUp
 from chaosctl.analysis.verdict.advice import (
     advice_for_more_operations,
     advice_on_failures,
@@ -89,6 +90,7 @@ def coverage_gaps(recording: Recording) -> list[CoverageGap]:
     ]
     if not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
         untested_gaps = _gaps("never-succeeded", _why_never_succeeded(recording))
+        untested_gaps += _gaps("idle-during-faults", _why_no_request_met_a_fault(recording))
 
     # A busy machine is no gap in itself. We name it only as the possible cause of another gap.
     machine_gaps = []
@@ -207,9 +209,22 @@ def _why_nothing_finished(recording: Recording) -> Iterator[str]:
         yield f"No operation finished{unmatched}. {advice}"
 
 
+def _why_no_request_met_a_fault(recording: Recording) -> Iterator[str]:
+    """Yield a reason if a scenario is so slow that all faults fell between its requests.
+
+    A fault with a trigger is "armed" first. It hits work that may well go on after the answer.
+    """
+    faults = fault_periods(recording, end_of_run_ns(recording))
+    if not (faults and events_of(recording, ScenarioLearned)) or any(row.phase == "armed" for row in recording.faults):
+        return
+    calls = calls_of(recording)
+    if not any(call.due_ns <= fault.end_ns and fault.start_ns <= call.ended_ns for fault in faults for call in calls):
+        yield "No request was under way during any fault. Raise workload.rate, or use `chaosctl explore`."
+
+
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
-    if events_of(recording, TrialEnded, ScenarioLearned):
+    if events_of(recording, WarmedUp, ScenarioLearned):
         return  # The scenario has passed without a fault, so it expects its refusals.
     calls = calls_of(recording)
     sent = {call.invoked.f for call in calls}

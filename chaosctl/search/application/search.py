@@ -89,6 +89,9 @@ class _Worker:
         self.trial, self.since_s, self.activity = trial, time.monotonic(), ""
         self.instance.send(Try(trial.name, trial.fault | ({"count": TRIES} if self.repeats else {}), known_causes))
 
+    def sampled(self) -> set[object]:
+        return {_samples_for(trial) for trial in (self.trial, *(trial for trial, _ in self.done)) if trial}
+
     def dismiss(self, *, is_urgent: bool = False) -> None:
         self.is_leaving = True
         if self.is_warm and not is_urgent:
@@ -266,7 +269,7 @@ class Searcher:
         for worker in self._active(repeats=False):
             if not worker.is_warm and not self._has_trials():
                 worker.dismiss()
-            elif worker.is_warm and not worker.trial and self._has_trials() and (trial := self._next_trial()):
+            elif worker.is_warm and not worker.trial and self._has_trials() and (trial := self._next_trial(worker)):
                 worker.give(trial, {cause for _, done in self._results() for cause in done.known_causes})
                 self._first_trial_s = self._first_trial_s or time.monotonic()
                 busy_count = sum(bool(each.trial) for each in self._active(repeats=False))
@@ -333,14 +336,21 @@ class Searcher:
             return f"there were suspects after {ENOUGH_MINUTES} min. Go on with --only, or with --time 1h"
         return ""
 
-    def _next_trial(self) -> PlannedTrial | None:
-        """Return the first trial that may run. Long ones begin early if another instance goes on meanwhile."""
+    def _next_trial(self, worker: _Worker) -> PlannedTrial | None:
+        """Return the first trial that may run. Long ones begin early if another instance goes on meanwhile.
+
+        A trial is left to an instance that has its samples already, as long as there are others.
+        """
         # An instance that is starting could take a fixed port while a program of this one is down.
         may_crash = self._runs_twice or all(each.is_warm or each.activity is None for each in self._active())
-        trials = [trial for trial in self._waiting() if may_crash or trial.fault["kind"] != "crash"]
-        has_company = any(each.trial and not each.trial.is_long for each in self._active(repeats=False))
-        is_whole = self._options.seconds is None and self._options.limit is None
-        return next((each for each in trials if each.is_long and has_company and is_whole), next(iter(trials), None))
+        left = None if self._options.limit is None else self._options.limit - len(self._taken())
+        trials = [trial for trial in self._waiting()[:left] if may_crash or trial.fault["kind"] != "crash"]
+        active = self._active(repeats=False)
+        is_long_due = self._options.seconds is None and any(each.trial and not each.trial.is_long for each in active)
+        elsewhere = {samples for each in active for samples in each.sampled()} - worker.sampled()
+        return min(
+            trials, key=lambda each: (each.is_long != is_long_due, _samples_for(each) in elsewhere), default=None
+        )
 
     def _needs_instance(self) -> bool:
         count = len(self._active(repeats=False))
@@ -408,6 +418,12 @@ class Searcher:
             self._progress.say(self._status())
         filled = BAR_CHARS * len(self._results()) // max(1, len(self.record.plan))
         self._progress.show(f"[{'#' * filled:{BAR_CHARS}}] {self._status()}")
+
+
+def _samples_for(trial: PlannedTrial) -> object:
+    """Return the same for all trials that are compared with the same samples."""
+    fault = trial.fault
+    return frozenset([fault["request"], fault.get("with")]), fault.get("race") == "two-users"
 
 
 def _select(requests: list[KnownRequest], texts: Iterable[str]) -> list[KnownRequest]:

@@ -17,7 +17,7 @@ from typing import Any, Generic
 from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.search.pool.local import JobFailure, JobT, ResultT
 from chaosctl.support.error_messages import converting_errors
-from chaosctl.support.errors import BadInput
+from chaosctl.support.errors import BadInput, pip_install_command
 from chaosctl.support.user_code import files_read, using_files
 
 MAX_JOBS_PER_THREAD = 4
@@ -95,7 +95,7 @@ def connect(address: str) -> Any:
     try:
         from distributed import Client  # noqa: PLC0415 - an optional dependency.
     except ImportError:
-        raise BadInput("--dask: needs Dask: pip install distributed") from None
+        raise BadInput(f"--dask: needs Dask: {pip_install_command('distributed')}") from None
     try:
         client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError) as error:

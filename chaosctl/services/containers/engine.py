@@ -12,7 +12,7 @@ from typing import Any
 
 import trio
 
-from chaosctl.support.errors import MissingRequirement, RunError
+from chaosctl.support.errors import MissingRequirement, RunError, pip_install_command
 from chaosctl.support.masking import mask
 
 Engine = Any
@@ -29,7 +29,8 @@ def connect_to_engine() -> Engine:
     try:
         import docker  # noqa: PLC0415 - an optional dependency.
     except ImportError:
-        raise MissingRequirement("A Compose project needs Docker's SDK for Python. Run: pip install docker") from None
+        command = pip_install_command("docker")
+        raise MissingRequirement(f"A Compose project needs Docker's SDK for Python. Run: {command}") from None
 
     address = os.environ.get("DOCKER_HOST") or _address_of_context()
     if not address.startswith("unix://"):

@@ -24,7 +24,7 @@ from pathlib import Path
 from chaosctl.services.linux.libc import call_libc
 from chaosctl.services.linux.programs import find_program, python_command
 from chaosctl.services.linux.shared_memory import remove_shared_memory
-from chaosctl.support.errors import MissingRequirement
+from chaosctl.support.errors import MissingRequirement, pip_install_command
 
 BACKING_STORE_NAME = "disk"
 """The name of the backing store next to a data folder: an image file, or a folder for FUSE."""
@@ -207,6 +207,6 @@ def _require_fuse() -> None:
     if not find_program("fusermount3"):
         install_commands.append("apt-get install fuse3")
     if not find_spec("mfusepy"):
-        install_commands.append("pip install mfusepy")
+        install_commands.append(pip_install_command("mfusepy"))
     if install_commands:
         raise MissingRequirement(f"a power cut needs root, or FUSE. Run: {' && '.join(install_commands)}")

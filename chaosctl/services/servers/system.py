@@ -32,7 +32,7 @@ from chaosctl.services.containers.container import Container
 from chaosctl.services.linux.addresses import Address, split_address
 from chaosctl.services.linux.programs import find_program, parse_version, program_version
 from chaosctl.services.servers import SYSTEMS
-from chaosctl.support.errors import BadInput
+from chaosctl.support.errors import BadInput, pip_install_command
 from chaosctl.support.masking import expand
 from chaosctl.support.registry import load, load_user_object
 from chaosctl.support.user_code import activate_file, is_user_file
@@ -247,7 +247,7 @@ class System:
         if packages and not only_drivers:
             commands.append("apt-get install " + " ".join(dict.fromkeys(packages)))
         if requirements:
-            commands.append("pip install " + " ".join(dict.fromkeys(requirements)))
+            commands.append(pip_install_command(*dict.fromkeys(requirements)))
         return " && ".join(commands) if commands else None
 
     @classmethod

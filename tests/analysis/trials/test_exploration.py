@@ -192,7 +192,7 @@ def write(table):
 
 GAPS = {
     "no time was left": (RIGHT, {"left": "ab", "why_stopped": "time was up"}, "2 trials did not run, because time"),
-    "an empty plan": (SHOP, {}, "No trial was run."),
+    "an empty plan": (SHOP, {}, "No trial was planned"),
     "all trials were missed": (SHOP.fault([], missed="no"), {}, "No trial was run."),
     "unread changes": (SHOP.fault([], ERROR, unread="db is down."), {}, "could not be read: db is down."),
     "nothing to compare": (app([]).fault([]), {}, "No request changes a table"),

@@ -95,6 +95,13 @@ def test_the_default_rate_fits_a_slow_application_and_an_overload_is_unknown(run
     assert any("Set workload.rate = 0." in reason for reason in verdict.reasons), verdict.reasons
 
 
+def test_faults_between_the_requests_of_a_slow_scenario_prove_nothing(run):
+    fault = 'faults=[{ kind = "pause", target = "api", at = "8s", duration = "10ms" }]'
+    verdict = run(fault, "workload.rate=0.01", 'duration="9s"').verdict
+    assert verdict.verdict == "unknown"
+    assert "No request was under way" in verdict.why
+
+
 @pytest.mark.parametrize(
     ("command", "error"),
     [("exit 1", "fails without any fault"), ("true", "sends no request"), ("sleep 60", "hangs")],
