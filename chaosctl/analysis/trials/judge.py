@@ -45,6 +45,8 @@ LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
 GUARD_STATUSES = ("401", "403", "412")
 """A request that is refused in this way lacks a right or a condition. It is not merely done already."""
 
+ONCE, TWICE = "Without a fault", "Sent twice without a fault"
+
 SymptomKind = Literal["wiped", "stuck", "race", "doubled", "deadlock", "hangs", "lost", "half done", "scenario fails"]
 """What can go wrong, the worst first.
 
@@ -90,6 +92,16 @@ class Judgement(NamedTuple):
 class _Reference(NamedTuple):
     wording: str
     changes: list[Change]
+
+
+class _Result(NamedTuple):
+    """How a trial compares with one reference, whose changes are `usual`."""
+
+    rank: tuple[int, ...]
+    mismatch: Mismatch
+    remarks: list[str]
+    wording: str
+    usual: list[Change]
 
 
 class Judge:
@@ -203,9 +215,9 @@ class Judge:
         first = trial.requests[0]
         is_idempotent = self.warm_up.request(first).is_idempotent
         if trial.race is None or (trial.race == "twice" and is_idempotent):
-            orders = [("Sent once" if trial.race else "Without a fault", self.samples_of([first]))]
+            orders = [("Sent once" if trial.race else ONCE, self.samples_of([first]))]
             if len(trial.answers) > 1 and not is_idempotent:
-                orders.append(("Sent twice without a fault", self.samples_of([first, first], "twice")))
+                orders.append((TWICE, self.samples_of([first, first], "twice")))
             has_failed = [self.has_failed(first, answer) for answer in trial.answers]
         else:
             racers = [trial.requests, trial.requests[::-1]]
@@ -259,10 +271,14 @@ class Judge:
                 mismatch, notes = excuses.apply(Mismatch(comparison.without(surplus, restart), missing))
                 # "It changes nothing" would not show a reader what is missing.
                 rank = mismatch.size > 0, not reference.wording and mismatch.size > 0, mismatch.size, len(notes)
-                results.append((rank, mismatch, notes, reference.wording, usual))
-            _rank, mismatch, notes, wording, usual = min(results, key=lambda result: result[0])
+                results.append(_Result(rank, mismatch, notes, reference.wording, usual))
+            _rank, mismatch, notes, wording, usual = min(results, key=lambda result: result.rank)
             if mismatch.size:
-                return self._wrong_changes(trial, comparison.differences(mismatch, usual), wording), []
+                symptom = self._wrong_changes(trial, comparison.differences(mismatch, usual), wording)
+                # A row less than after two requests looks like a correct retry, unless we show what was doubled.
+                once = [each for each in results if each.wording == ONCE and wording == TWICE]
+                lines = [line for each in once for line in comparison.differences(each.mismatch, each.usual)]
+                return replace(symptom, details=[line.sentence.format("Sent once") for line in lines[:1]]), []
             remarks += notes
         return None, remarks
 

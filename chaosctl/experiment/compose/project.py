@@ -160,6 +160,8 @@ class ComposeProject(msgspec.Struct, frozen=True):
     services: dict[str, ComposeService]
     """In the order of the files."""
     settings: Settings
+    unset_variables: list[str] = []
+    """Those that the files use without a default. Compose takes them for empty."""
 
     def secret_texts(self) -> dict[str, str]:
         """Return the content of each of its `secrets` by name, whether a container uses it or a build."""
@@ -200,12 +202,15 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str]) -> Compose
     """Have Compose read its files, with more environment variables. Raises BadInput or MissingRequirement."""
     os.environ.setdefault(COMMAND_PID_VARIABLE, str(os.getpid()))
     files = with_override_file(files)
+    config = _run_config(files, variables, "--format", "json")
     # Compose writes each dollar sign twice, so that its output is a valid file again.
-    settings = json.loads(_run_config(files, variables, "--format", "json").replace("$$", "$"))
+    settings = json.loads(config.stdout.replace("$$", "$"))
+    unset_variables = sorted(set(re.findall(r"The \W+(\w+)\W+ variable is not set", config.stderr)))
 
     for definition in (*settings.get("secrets", {}).values(), *settings.get("configs", {}).values()):
         if name := definition.get("environment"):  # The variable may come from the project's .env file.
-            value = re.search(rf"^{re.escape(name)}=(.*)", _run_config(files, variables, "--environment"), re.MULTILINE)
+            environment = _run_config(files, variables, "--environment").stdout
+            value = re.search(rf"^{re.escape(name)}=(.*)", environment, re.MULTILINE)
             definition["content"] = {**os.environ, **variables}.get(name, value[1] if value else "")
 
     definitions = settings.pop("services", {})
@@ -214,7 +219,9 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str]) -> Compose
         ComposeService(name, definitions[name], list(_mounts(definitions[name], settings)))
         for name in sorted(definitions, key=lambda name: _place_of(name, texts))
     ]
-    return ComposeProject({service.name: service for service in services if service.replicas}, settings)
+    return ComposeProject(
+        {service.name: service for service in services if service.replicas}, settings, unset_variables
+    )
 
 
 def _first_existing(folder: Path, names: Sequence[str]) -> Path | None:
@@ -229,7 +236,9 @@ def _place_of(service: str, texts: Sequence[str]) -> tuple[int, int]:
     return len(texts), 0
 
 
-def _run_config(files: Sequence[Path], variables: Mapping[str, str], *arguments: str) -> str:
+def _run_config(
+    files: Sequence[Path], variables: Mapping[str, str], *arguments: str
+) -> subprocess.CompletedProcess[str]:
     command = ["docker", "compose", *(f"--file={file}" for file in files), "config", *arguments]
     environment = {**os.environ, **variables}
     try:
@@ -241,7 +250,7 @@ def _run_config(files: Sequence[Path], variables: Mapping[str, str], *arguments:
     except subprocess.TimeoutExpired:
         raise BadInput(f"{files[0]}: Compose did not read it within {CONFIG_TIMEOUT_S} s.") from None
     if result.returncode == 0:
-        return result.stdout
+        return result
 
     if subprocess.run(["docker", "compose", "version"], capture_output=True, check=False).returncode:
         raise MissingRequirement(f"{files[0]}: needs `docker compose`. Install Docker's plugin docker-compose-plugin.")

@@ -111,7 +111,10 @@ def _read_project(system: TomlTable, diagnostics: Diagnostics) -> ComposeProject
 
     environment = system.get("environment")
     variables = environment.items() if isinstance(environment, dict) else ()
-    return read_project(files, {name: expand(value) for name, value in variables if isinstance(value, str)})
+    project = read_project(files, {name: expand(value) for name, value in variables if isinstance(value, str)})
+    if project.unset_variables:
+        _note(f"These variables are not set, so Compose leaves them empty: {', '.join(project.unset_variables)}.")
+    return project
 
 
 def _note_remote_volumes(services: dict[str, ComposeService], project: ComposeProject) -> None:

@@ -5,7 +5,7 @@ The answer is often a bare "500", and only the log says why: a table is missing,
 
 import re
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import trio
@@ -33,8 +33,7 @@ class LogMark:
         self._offsets: dict[Path, int] = {}
         for node in members.names:
             log = members.data_directory(node).with_name("stderr.log")
-            with suppress(OSError):
-                self._offsets[log] = log.stat().st_size
+            self._offsets[log] = log.stat().st_size if log.exists() else 0
 
     def lines(self) -> list[str]:
         """Return a few of the lines that were logged since, such as "api: KeyError: 'cart'". Secrets are masked."""

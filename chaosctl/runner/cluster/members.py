@@ -11,6 +11,7 @@ exit, `saw_exit` finds that it was expected, and starts the next incarnation. An
 as a problem of the node instead.
 """
 
+import re
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -32,6 +33,8 @@ from chaosctl.runner.runtimes.runtime import KILLED_STATUS
 from chaosctl.runner.runtimes.stderr_log import NodeStderr
 from chaosctl.support.errors import NOT_READY, USER_ERROR_PREFIX, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
+
+ANSWERS_WITH_ERRORS = "runs, but answers `ready` with a server error. If only that page is broken, name another"
 
 INIT_CLIENT = "c0"
 """The sender of init. No client of the workload has this id."""
@@ -434,7 +437,9 @@ class Members:
             member.error_exits.append(ErrorExit(started_ns, self._journal.now_ns(), why))
 
         cause = f"{USER_ERROR_PREFIX}{stderr.user_error}" if stderr.user_error else _status_text(status)
-        if was_starting and NOT_READY in why:
+        if was_starting and NOT_READY in why and re.search(r": status 5\d\d", stderr.excerpt.last):
+            self.start_failures[name] = ANSWERS_WITH_ERRORS
+        elif was_starting and NOT_READY in why:
             self.start_failures[name] = "was not ready in time. If it is only slow, raise its start_timeout"
         elif was_starting:
             self.start_failures[name] = f"ended before {self.program.start_goal} ({cause})"

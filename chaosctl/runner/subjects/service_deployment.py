@@ -12,8 +12,10 @@ import trio
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
+from chaosctl.runner.application.logs import FailsWithoutFault, LogMark
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
+from chaosctl.runner.cluster.members import ANSWERS_WITH_ERRORS
 from chaosctl.runner.preflight import WorkloadPreflight
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.subjects.deployment import Deployment, Driver, Parts
@@ -79,7 +81,11 @@ class ServiceDeployment(Deployment):
                 lambda: "once" not in member.finished_steps and not members.start_failures
             )
             nodes = [] if members.start_failures else [node for node in nodes if node != first]
+        mark = LogMark(members)
         await self._start_with_restarts(nodes)
+        for node, why in members.start_failures.items():
+            if why == ANSWERS_WITH_ERRORS:
+                raise FailsWithoutFault(f"the system did not start: {node} {why}.", mark)
 
     async def _start_with_restarts(self, nodes: list[str]) -> None:
         """Start nodes. A container that relies on its `restart` may fail again and again until its `start_timeout`."""

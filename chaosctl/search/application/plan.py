@@ -150,7 +150,8 @@ class _Planner:
             if message.reads or message.writes or self._warm_up.role_of(message.dest) != "server":
                 by_link[message.source, message.dest].append(message)
         ends = [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
-        return [*answers, *unanswered, *_spread(self._commits, MAX_LOST_COMMITS), *self.deliveries, *to_client, *ends]
+        lost = _spread(self._commits, MAX_LOST_COMMITS)
+        return [*_in_turns([answers + unanswered, lost]), *self.deliveries, *to_client, *ends]
 
     def _gap_ends(self) -> Iterator[UsualMessage]:
         """Yield each commit that follows another lasting step of its program. A crash there loses that commit."""
@@ -352,8 +353,8 @@ def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
     return _in_turns(by_kind[kind] for kind in likeliest_first)
 
 
-def _in_turns(lists: Iterable[list[PlannedTrial]]) -> list[PlannedTrial]:
-    return [trial for turn in zip_longest(*lists) for trial in turn if trial]
+def _in_turns(lists: Iterable[list[_Item]]) -> list[_Item]:
+    return [item for turn in zip_longest(*lists) for item in turn if item]
 
 
 def _spread(items: Sequence[_Item], limit: int) -> list[_Item]:

@@ -562,6 +562,13 @@ def test_title_says_what_differs(case):
     assert TITLES[case] in CASES[case][0].judgement().symptom.title
 
 
+def test_a_retry_that_is_like_neither_one_request_nor_two_shows_both():
+    shop = app([PAYMENT, stock(10, 8)]).twice([PAYMENT, PAYMENT, stock(10, 6)])
+    symptom = shop.fault([PAYMENT, stock(10, 6)], ERROR, OK).judgement().symptom
+    assert "payments gained 1 row. Sent twice without a fault, it gains 2 rows." in symptom.title
+    assert symptom.details == ["stock.count fell by 4. Sent once, it falls by 2."]
+
+
 @pytest.mark.parametrize(
     ("output", "headline"),
     [

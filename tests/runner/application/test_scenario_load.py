@@ -119,6 +119,13 @@ def test_a_request_that_fails_without_a_fault_comes_with_the_log_from_that_momen
     assert "GET /earlier" not in str(error.value)
 
 
+def test_a_program_that_answers_ready_with_errors_is_not_called_slow(run, tmp_path):
+    failing = "    def do_GET(self): print('no such table: users', file=sys.stderr); self.send_error(500)\n"
+    (tmp_path / "server.py").write_text(SERVER.replace("    def do_POST", f"{failing}    def do_POST"))
+    with pytest.raises(RunError, match=r"(?s)with a server error.*no such table: users.*before_start"):
+        run('system.services.api.start_timeout="10s"')
+
+
 def test_a_program_can_run_once_between_the_start_and_the_setup(run, tmp_path):
     post = "import sys, urllib.request as http; http.urlopen(sys.argv[1], b'')"
     register = f'{{ start = ["python3", "-c", "{post}", "http://{{listen:80}}/users"], once = true, after = "api" }}'

@@ -288,6 +288,12 @@ def test_a_list_of_files_says_that_it_leaves_the_override_file_out(capsys):
     assert "docker-compose.override.yml is not read" in capsys.readouterr().err
 
 
+def test_a_variable_that_is_not_set_is_named(capsys):
+    Path("compose.override.yaml").write_text("services: {worker: {image: own, command: [work, '${QUEUE_OF_NOBODY}']}}")
+    load_project({})
+    assert "QUEUE_OF_NOBODY" in capsys.readouterr().err
+
+
 def test_secrets_are_masked_but_no_word_that_results_show_anyway():
     environment = {
         "POSTGRES_USER": "shop",
