@@ -175,12 +175,17 @@ class Judge:
         return _without_repeated_calls([each for each in map(self._without_ignored, kept) if each])
 
     def is_compared(self, change: Change) -> bool:
-        """Return False for a Redis key that may be part of a job queue: it has no ID, and not only APIs use it."""
+        """Return False for a Redis key that may be part of a job queue: it has no ID, and not only APIs use it.
+
+        All keys of a script belong together. So a queue's counter of jobs is part of it, although no worker uses that.
+        """
         if change.store != "redis" or "{id}" in change.table:
             return True
         messages = [message for request in self.warm_up.requests for message in request.messages]
-        users = {message.caller for message in messages if change.table in (*message.reads, *message.writes)}
-        return {self.warm_up.role_of(user) for user in users} == {"api"} and change.table not in self.warm_up.polled
+        uses = [message for message in messages if change.table in (*message.reads, *message.writes)]
+        keys = {change.table, *(key for use in uses if use.label.startswith("script") for key in use.writes)}
+        users = {message.caller for message in messages if not keys.isdisjoint([*message.reads, *message.writes])}
+        return {self.warm_up.role_of(user) for user in users} == {"api"} and keys.isdisjoint(self.warm_up.polled)
 
     def unfinished_jobs(self, trial: Trial, symptom: Symptom | None) -> list[str]:
         """Return the tables in which a trial has left something that a program may still pick up."""

@@ -341,6 +341,11 @@ def hits(count, name="hits:{id}", *, expires=False):
     return key(name, None, count, expires=expires)
 
 
+def with_jobs(label):
+    messages = [message(dest="cache", label=label, writes=["jobs", "total"])]
+    return app([hits(1, "total")], request={"messages": messages}, polled=["jobs"])
+
+
 def with_key(user, **warm_up):
     return app([hits(1, "total")], request={"messages": [message(user, writes=["total"])]}, **warm_up)
 
@@ -365,6 +370,8 @@ OUTSIDE = {
     "Redis counts an attempt that the database rolls back": (app([PAID, hits(1)]).fault([hits(1)], ERROR), "pass"),
     "a shared key of the API": (with_key("api").fault([hits(2, "total")]), "doubled: total"),
     "a shared key of a worker": (with_key("worker").fault([hits(2, "total")]), "pass"),
+    "a key in the script of a queue": (with_jobs("script a1(3) jobs").fault([hits(2, "total")]), "pass"),
+    "a key beside a queue": (with_jobs("EXEC (INCR total, LPUSH jobs)").fault([hits(2, "total")]), "doubled: total"),
     "a shared key that is polled": (with_key("api", polled=["total"]).fault([hits(2, "total")]), "pass"),
     "a key that expires is missing": (app([PAID, CACHED]).fault([PAID]), "pass"),
     "a key that expires is left": (app([PAID]).fault([PAID, CACHED]), "pass"),
