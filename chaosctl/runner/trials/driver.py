@@ -126,6 +126,7 @@ class Trials:
 
     async def _try(self, fault: FaultTable, known_causes: set[str]) -> Trial:
         """Take the steps of a trial once."""
+        self.client.forget_messages()
         race = fault.race if isinstance(fault, Delay) else None
         table = fault.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name"}, warnings=False)
         trial = Trial(name=fault.name or fault.kind, fault=table | {"kind": fault.kind}, requests=[], race=race)
