@@ -78,7 +78,7 @@ def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
 def test_a_rare_compensation_is_explored_and_an_outcome_that_never_occurs_is_named():
     result = explore(
         write_shop("refunds-twice"),
-        "--limit=6",
+        "--limit=9",
         "--set=system.environment.REFUNDS=yes",
         '--set=expect.effects.refund={command=["cat", "refunds"]}',
         '--set=expect.outcomes={done=["order", "payment"], undone=["order", "payment", "refund"], gift=["refund"]}',
