@@ -11,7 +11,6 @@ exit, `saw_exit` finds that it was expected, and starts the next incarnation. An
 as a problem of the node instead.
 """
 
-import re
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -34,7 +33,7 @@ from chaosctl.runner.runtimes.stderr_log import NodeStderr
 from chaosctl.support.errors import NOT_READY, USER_ERROR_PREFIX, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
-ANSWERS_WITH_ERRORS = "runs, but answers `ready` with a server error. If only that page is broken, name another"
+ANSWERS_WITH_ERRORS = "answers the address in `ready` with a server error. Fix that error, or change `ready`"
 
 INIT_CLIENT = "c0"
 """The sender of init. No client of the workload has this id."""
@@ -437,7 +436,7 @@ class Members:
             member.error_exits.append(ErrorExit(started_ns, self._journal.now_ns(), why))
 
         cause = f"{USER_ERROR_PREFIX}{stderr.user_error}" if stderr.user_error else _status_text(status)
-        if was_starting and NOT_READY in why and re.search(r": status 5\d\d", stderr.excerpt.last):
+        if was_starting and NOT_READY in why and ": status 500" in stderr.excerpt.last:  # 503 may mean "not yet".
             self.start_failures[name] = ANSWERS_WITH_ERRORS
         elif was_starting and NOT_READY in why:
             self.start_failures[name] = "was not ready in time. If it is only slow, raise its start_timeout"
