@@ -226,7 +226,7 @@ def _missing_trials(search: Search, judgements: list[Judgement]) -> Iterator[str
     if left := sum(entry.name not in trials for entry in search.plan):
         yield f"{count_text(left, 'trial')} did not run, because {search.why_stopped or 'their recording is lost'}."
     elif not (search.plan or search.why_stopped):
-        yield "No trial was planned, because no request was seen to change anything. Add one that does to the scenario."
+        yield "No trial was planned: chaosctl saw no request that changes data. Add such a request to the scenario."
     elif all(trial.missed for trial in trials.values()):
         yield "No trial was run."
     ran = [(entry, trials[entry.name]) for entry in search.plan if entry.name in trials]

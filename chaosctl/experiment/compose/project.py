@@ -161,7 +161,7 @@ class ComposeProject(msgspec.Struct, frozen=True):
     """In the order of the files."""
     settings: Settings
     unset_variables: list[str] = []
-    """Those that the files use without a default. Compose takes them for empty."""
+    """The variables that have neither a value nor a default. Compose leaves them empty."""
 
     def secret_texts(self) -> dict[str, str]:
         """Return the content of each of its `secrets` by name, whether a container uses it or a build."""
