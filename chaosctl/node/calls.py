@@ -14,6 +14,7 @@ from contextlib import AbstractContextManager
 from random import Random
 from typing import Any
 
+from chaosctl.node import causes
 from chaosctl.node.database import DEFAULT_LOCK_TIMEOUT_S
 from chaosctl.node.event import Event, fields_of
 from chaosctl.node.incarnation import Incarnation
@@ -88,6 +89,7 @@ class RoleCalls:
 
     async def sleep(self, seconds: float) -> None:
         await self._node.host.sleep(self._node.clock.true_seconds(seconds))
+        causes.follow_timer(next(self._node.timer_numbers))
 
     def timeout(self, seconds: float) -> AbstractContextManager[Any]:
         return self._node.clock.timeout(seconds)
@@ -113,6 +115,7 @@ class RoleCalls:
         with self.timeout(timeout):
             node.transmit(node.encoder.encode_request(dest, body, msg_id))
             return await node.rpcs.wait(msg_id, answer)
+        causes.follow_timer(next(node.timer_numbers))
         raise RpcError(ErrorCode.TIMEOUT, f"no answer from {dest} within {timeout:g} s")
 
 

@@ -99,14 +99,14 @@ class Dispatcher:
 
         message = envelope.body
         message.src = envelope.src
-        if message.in_reply_to is not None and self._rpcs.deliver(message.in_reply_to, message):
+        if message.in_reply_to is not None and self._rpcs.deliver(message.in_reply_to, message, envelope.id):
             return
 
         handler = self._handlers.get(type(message))
         if handler is not None:
-            self._workers.submit(handler, message)
+            self._workers.submit(handler, message, envelope.id)
         elif isinstance(message, Error):
-            self._receive_error(message)
+            self._receive_error(message, envelope.id)
         elif message.src == RUNNER:
             self._control_handlers[type(message)](message)
         else:  # A type that the node itself understands, but from the wrong sender.
@@ -168,14 +168,14 @@ class Dispatcher:
             # The other node may have executed the request, and the code CRASH says that the outcome is unknown.
             message = Error(code=ErrorCode.CRASH, text=f"its answer is not understood: {error}")
         message.src = envelope.src
-        return self._rpcs.deliver(in_reply_to, message)
+        return self._rpcs.deliver(in_reply_to, message, envelope.id)
 
-    def _receive_error(self, error: Error) -> None:
+    def _receive_error(self, error: Error, message_id: int) -> None:
         """Pass an error that no RPC waits for to each role's `on_error`, or drop it if no role has that method."""
         if not self._error_handlers:
             self._events.count_dropped("an error that no request waits for")
         for handler in self._error_handlers:
-            self._workers.submit(handler, error)
+            self._workers.submit(handler, error, message_id)
 
     def _reply_error(self, src: str, msg_id: int | None, error: Error) -> None:
         if msg_id is None:

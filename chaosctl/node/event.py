@@ -9,9 +9,13 @@ the rows as the types in `history.event_types`.
 """
 
 import re
+from collections.abc import Mapping
 from typing import Any, ClassVar
 
 import msgspec
+
+LOG_ENTRY = "entry {index} of term {term}"
+"""A cell with this text shows a log, as a box per entry. A new entry replaces all from its index on."""
 
 
 def snake_case(name: str) -> str:
@@ -24,6 +28,13 @@ class Event(msgspec.Struct, tag_field="event", tag=snake_case):
 
     caption: ClassVar[str] = ""
     """Its words in a sequence diagram, in the form of `Message.caption`. Without any, only evidence is drawn."""
+    is_milestone: ClassVar[bool] = False
+    """Whether the protocol is about this moment, such as a takeover. The timeline and the diagram show the first."""
+    cells: ClassVar[Mapping[str, str]] = {}
+    """What it sets in the table of node states, by column: `{"last vote": "{candidate} in {term}"}`.
+
+    A cell survives a crash if the event was durable. An event of a transaction sets the cells of that transaction.
+    """
 
 
 def fields_of(event: Event) -> dict[str, Any]:

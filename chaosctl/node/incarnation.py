@@ -6,7 +6,7 @@ broker are embedded in the node or are real servers.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Protocol
 
 import msgspec
@@ -49,6 +49,7 @@ class Incarnation(msgspec.Struct, frozen=True, eq=False, kw_only=True):  # Faste
     """The keys of all roles, in memory and on disk."""
     events: EventReporter
     """Sends the roles' events to the runner."""
+    timer_numbers: Iterator[int]
     rpcs: PendingRpcs
     """The requests of this node that wait for a reply."""
     duplicates: DuplicateFilter

@@ -14,6 +14,7 @@ restart creates a new `Node` on the same disk.
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from functools import partial
+from itertools import count
 from typing import Any
 
 import msgspec
@@ -33,7 +34,7 @@ from chaosctl.node.role import Role
 from chaosctl.node.rpcs import PendingRpcs
 from chaosctl.node.seeds import LazyRandom
 from chaosctl.node.store import NodeStore
-from chaosctl.node.wire import MessageEncoder, envelope_decoder
+from chaosctl.node.wire import IDS_PER_INCARNATION, MessageEncoder, envelope_decoder
 from chaosctl.node.workers import MAX_EARLY_MESSAGES, WorkerPool
 from chaosctl.support.errors import BadInput
 
@@ -123,7 +124,7 @@ class Node:
             raise BadInput(f"this node is called {init.node_id}, which is not one of {', '.join(nodes) or 'none'}")
 
         placement = self._pattern.place(init.node_ids, settings.placement or {})
-        encoder = MessageEncoder(init.node_id, nodes, settings.incarnation)
+        encoder = MessageEncoder(init.node_id, nodes, settings.incarnation, names_causes=settings.events)
         store = NodeStore(self._host, settings.disk_sync, settings.lose_tail)
         events = EventReporter(settings, encoder, store, self._transmit)
         events.start(self._host)
@@ -140,6 +141,7 @@ class Node:
             points=PointTracker(self._host, settings.armed, events.report, self._crash, store.unsynced_keys),
             store=store,
             events=events,
+            timer_numbers=count(settings.incarnation * IDS_PER_INCARNATION + 1),
             rpcs=PendingRpcs(),
             duplicates=DuplicateFilter(store),
             transmit=self._transmit,

@@ -105,6 +105,14 @@ class Pattern:
     quorum_role: str | None = None
     """The role whose nodes are the members; None: all nodes are."""
 
+    # What diagrams must know.
+
+    work_fields: tuple[str, ...] = ("gid",)
+    """The fields of messages and events that name a transaction or a task. The ID "g/back" is a part of "g".
+
+    They tie a row to its operation where no handler does: in a background task, or after a restart.
+    """
+
     # How it is tested.
 
     grace: float = 2.0

@@ -95,11 +95,11 @@ class EventReporter:
         self._event_count += 1
         event_id = f"{node_id}/{self._incarnation}/{self._event_count}"
         body = {"type": "event", "event": name, "role": role, "id": event_id, "fields": fields}
-        line = self._encoder.encode_report(body)
         if not durable:
-            self._transmit(line)
+            self.report(body)
             return
 
+        line = self._encoder.encode_report(body | {"durable": True})
         # Padded with zeros, so that the keys sort in the order of the events.
         key = f"{EVENT_PREFIX}{self._incarnation:06}/{self._event_count:09}"
         buffer = _current_buffer.get()

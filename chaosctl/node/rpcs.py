@@ -1,7 +1,7 @@
 """Matches replies to the `Role.rpc` calls that wait for them.
 
 A task sends a request with the msg_id 7, and calls `wait(7, ...)`. When a message with `in_reply_to` 7 arrives, the
-node's dispatcher calls `deliver(7, message)`, which wakes that task.
+node's dispatcher calls `deliver(7, ...)`, which wakes that task.
 
 This module has no timeouts. The waiting task cancels its own wait, and `deliver` then rejects the late reply.
 """
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import trio
 
+from chaosctl.node import causes
 from chaosctl.node.messages import Message
 
 
@@ -31,14 +32,15 @@ class PendingRpcs:
             await rpc.is_answered.wait()
         finally:
             self._waiting.pop(msg_id, None)  # For a cancelled wait. Otherwise `deliver` has removed it.
+        causes.follow(rpc.reply_id)
         return rpc.reply
 
-    def deliver(self, msg_id: int, message: Message) -> bool:
+    def deliver(self, msg_id: int, message: Message, envelope_id: int) -> bool:
         """Wake the task that waits for this reply. Returns False if there is none, as after a timeout."""
         rpc = self._waiting.pop(msg_id, None)
         if rpc is None:
             return False
-        rpc.reply = message
+        rpc.reply, rpc.reply_id = message, envelope_id
         rpc.is_answered.set()
         return True
 
@@ -53,6 +55,7 @@ class _Rpc:
 
     reply: Message
     """Exists once `is_answered` is set."""
+    reply_id: int
 
     def __init__(self, reply_type: type[Message]) -> None:
         self.reply_type = reply_type

@@ -26,6 +26,7 @@ from chaosctl.node.wire import tag_of
 from chaosctl.support.error_messages import user_files
 
 T = TypeVar("T")
+Tagged = TypeVar("Tagged", Message, Event)
 
 POINT_POSITIONS = {
     "sync": 0,
@@ -59,10 +60,15 @@ def event_names(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
     return tuple(sorted(events))
 
 
-def captions(roles: tuple[type[Role], ...], base: type[Message] | type[Event]) -> dict[str, str]:
+def captions(roles: tuple[type[Role], ...], base: type[Tagged]) -> dict[str, str]:
     """Return the caption of each message or each event of these roles that has one, by name."""
-    classes: set[type[Message] | type[Event]] = _reachable_subclasses(roles, base)
-    return dict(sorted((tag_of(each), each.caption) for each in classes if each.caption))
+    return {name: each.caption for name, each in classes_by_name(roles, base).items() if each.caption}
+
+
+def classes_by_name(roles: tuple[type[Role], ...], base: type[Tagged]) -> dict[str, type[Tagged]]:
+    """Return the messages or the events of these roles, sorted. A subclass replaces a base with the same name."""
+    classes = sorted(_reachable_subclasses(roles, base), key=lambda each: (tag_of(each), len(each.__mro__), str(each)))
+    return {tag_of(each): each for each in classes}
 
 
 def periodic_types(roles: tuple[type[Role], ...]) -> tuple[str, ...]:

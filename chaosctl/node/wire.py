@@ -13,6 +13,7 @@ from typing import Any, Protocol, Union
 
 import msgspec
 
+from chaosctl.node import causes
 from chaosctl.node.event import Event
 from chaosctl.node.messages import RUNNER, Message, Request
 
@@ -46,7 +47,9 @@ def tag_of(struct_class: type[Message] | type[Event]) -> str:
 class MessageEncoder:
     """Encodes the outgoing lines of a node until its next crash. `incarnation` counts its restarts so far."""
 
-    def __init__(self, node_id: str, nodes: tuple[str, ...], incarnation: int) -> None:
+    def __init__(self, node_id: str, nodes: tuple[str, ...], incarnation: int, *, names_causes: bool) -> None:
+        # Maelstrom rejects further keys in an envelope.
+        self._envelope_end: Callable[[], bytes] = causes.envelope_end if names_causes else lambda: b"}"
         self._encoded_node_id = encode(node_id)
         self._envelope_start_by_dest = {dest: self._envelope_start(dest) for dest in (*nodes, RUNNER)}
         self._last_id = incarnation * IDS_PER_INCARNATION
@@ -67,7 +70,7 @@ class MessageEncoder:
 
     def encode_report(self, body: dict[str, Any]) -> bytes:
         """Encode a report to the runner, such as an event."""
-        return self._envelope_start_by_dest[RUNNER] + encode(body) + b"}"
+        return self._envelope_start_by_dest[RUNNER] + encode(body) + self._envelope_end()
 
     def _encode_line(self, dest: str, body: Message, id_field: bytes) -> bytes:
         was_received = body.src or body.msg_id is not None or body.in_reply_to is not None
@@ -80,7 +83,7 @@ class MessageEncoder:
         type_end = _end_of_type_field(type(body))
         type_field = encoded_body[:type_end]  # {"type":"prepare"
         other_fields = encoded_body[type_end:]  # ,"ballot":3}
-        return b"".join((envelope_start, type_field, id_field, other_fields, b"}"))
+        return b"".join((envelope_start, type_field, id_field, other_fields, self._envelope_end()))
 
     def _envelope_start(self, dest: str) -> bytes:
         return b'{"src":%b,"dest":%b,"body":' % (self._encoded_node_id, encode(dest))
@@ -110,12 +113,13 @@ class Envelope(Protocol):
 
     src: str
     body: Message
+    id: int
 
 
 def envelope_decoder(message_classes: tuple[type[Message], ...]) -> Callable[[bytes], Envelope]:
     """Return a function that decodes a line with one of these bodies. For any other, it raises msgspec.DecodeError."""
     body_type: Any = Union[message_classes]  # noqa: UP007 - a tuple of types
-    envelope_class = msgspec.defstruct("AnyEnvelope", [("src", str), ("body", body_type)])
+    envelope_class = msgspec.defstruct("AnyEnvelope", [("src", str), ("body", body_type), ("id", int, 0)])
     decoder: msgspec.json.Decoder[Any] = msgspec.json.Decoder(envelope_class)
     return decoder.decode
 
@@ -128,6 +132,7 @@ class RawEnvelope(msgspec.Struct):
 
     src: str
     body: msgspec.Raw
+    id: int = 0
 
 
 class CommonFields(msgspec.Struct):

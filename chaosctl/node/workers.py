@@ -15,12 +15,13 @@ from typing import Any
 
 from trio.lowlevel import Abort, Task, current_task, reschedule, wait_task_rescheduled
 
+from chaosctl.node import causes
 from chaosctl.node.messages import Message
 
 Handler = Callable[[Any], Awaitable[None]]
 """Handles one message. Each handler takes its own class of message."""
 
-_Job = tuple[Handler, Message]
+_Job = tuple[Handler, Message, int]
 
 
 MAX_IDLE_WORKERS = 256
@@ -47,26 +48,26 @@ class WorkerPool:
     def open(self) -> None:
         """Start handling messages, beginning with the queued ones."""
         self._is_open = True
-        for handler, message in self._backlog:
-            self.submit(handler, message)
+        for job in self._backlog:
+            self.submit(*job)
         self._backlog.clear()
 
-    def submit(self, handler: Handler, message: Message) -> None:
-        """Run `handler(message)` in a task with fresh context variables."""
+    def submit(self, handler: Handler, message: Message, message_id: int = 0) -> None:
+        """Run `handler(message)` in a task with fresh context variables. `message_id` is that of its envelope."""
         if self._idle:  # No worker exists before `open`, so the pool is open here.
             worker = self._idle.pop()
-            worker.job = (handler, message)
+            worker.job = (handler, message, message_id)
             worker.task.context = self._context.copy()
             reschedule(worker.task)
         elif self._is_open:
             # A new task copies the context in which it is started. That must be the pool's, and not our caller's.
-            self._context.run(self._spawn, self._work, handler, message)
+            self._context.run(self._spawn, self._work, handler, message, message_id)
         elif len(self._backlog) < MAX_EARLY_MESSAGES:
-            self._backlog.append((handler, message))
+            self._backlog.append((handler, message, message_id))
         else:
             self._drop("a message came while too many waited for the roles to start")
 
-    async def _work(self, handler: Handler, message: Message) -> None:
+    async def _work(self, handler: Handler, message: Message, message_id: int) -> None:
         """Run one handler, then sleep until `submit` wakes this task with the next."""
         worker = _Worker(current_task())
 
@@ -76,12 +77,13 @@ class WorkerPool:
             return Abort.SUCCEEDED
 
         while True:
+            causes.serve(message_id)
             await handler(message)
             if len(self._idle) >= MAX_IDLE_WORKERS:
                 return
             self._idle.append(worker)
             await wait_task_rescheduled(abort)
-            handler, message = worker.job
+            handler, message, message_id = worker.job
 
 
 class _Worker:

@@ -1,4 +1,4 @@
-"""What happened in a run, as one line per fact: faults, leaders, outages and losses.
+"""What happened in a run, as one line per fact: faults, leaders, milestones, outages and losses.
 
     0.150 s  n2 leads (term 1)
     1.000 s  n2 (leader) crashes
@@ -34,6 +34,7 @@ from chaosctl.analysis.metrics.outages import Outage, outages_of
 from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import fault_clause, message_limit, name_nodes
 from chaosctl.reports.formatting import span_text, time_text
+from chaosctl.reports.milestones import milestones_of
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
@@ -68,6 +69,7 @@ def facts_of(run: StoredRun) -> list[Fact]:
         *_faults(recording),
         *_exits(recording),
         *_leaders(recording),
+        *(Fact(milestone.time_ns, milestone.text) for milestone in milestones_of(recording)),
         *_outages(recording),
         *_network_loss(run),
         *_lost_writes(run),

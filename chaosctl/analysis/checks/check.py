@@ -62,8 +62,3 @@ def final_window_ns(recording: Recording) -> int:
     most the second half of the grace period, which keeps it away from the faults.
     """
     return min(MAX_FINAL_WINDOW_NS, round(recording.info.grace * NS_PER_S / 2))
-
-
-def hosts_of(recording: Recording, role: str) -> tuple[str, ...]:
-    """Return the nodes that have a role; all nodes if the experiment does not place it."""
-    return recording.info.placement.get(role, recording.info.nodes)

@@ -101,6 +101,14 @@ class RunInfo(msgspec.Struct, frozen=True):
     message_captions: dict[str, str] = {}
     """By message type: see `Message.caption`."""
     event_captions: dict[str, str] = {}
+    event_cells: dict[str, dict[str, str]] = {}
+    """By event: see `Event.cells`."""
+    milestones: tuple[str, ...] = ()
+    """The names of the events with `Event.is_milestone`."""
+    work_fields: tuple[str, ...] = ()
+    """See `Pattern.work_fields`."""
+    records_causes: bool = False
+    """Whether messages and events have their `cause`."""
     periodic_messages: tuple[str, ...] = ()
     """The types of heartbeats and polls."""
     election_quorum: int | None = None
@@ -151,6 +159,10 @@ class RunInfo(msgspec.Struct, frozen=True):
     """Whether the faults ran one at a time, each followed by a wait for recovery."""
     promises: tuple[str, ...] = ()
     """The guarantees that `expect.promise` names, for a system that does not promise linearizability."""
+
+    def hosts_of(self, role: str) -> tuple[str, ...]:
+        """Return the nodes that have a role; all nodes if the experiment does not place it."""
+        return self.placement.get(role, self.nodes)
 
     def int_option(self, name: str) -> int | None:
         """Return a whole-number option of the pattern or else of the workload; None if neither has it."""

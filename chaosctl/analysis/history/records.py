@@ -96,6 +96,11 @@ class EventRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     """`node/incarnation/number`, by which duplicates are dropped."""
     after_message: int = 0
     """The id of the last message that was sent before it. This orders an event and a message with the same time."""
+    cause: int = 0
+    timer: int = 0
+    """As in `MessageRow`."""
+    durable: bool = False
+    """Whether it describes a write that is on disk."""
     fields: dict[str, Any] = {}
 
 
@@ -116,6 +121,10 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     type: str = ""
     msg_id: int | None = None
     in_reply_to: int | None = None
+    cause: int = 0
+    """The id of the message that the sending task served, or 0. Only patterns record it (node/causes.py)."""
+    timer: int = 0
+    """If a timer of the node has woken that task since, the timer's number."""
     ids: tuple[str, ...] = ()
     """The request IDs in the message. This field and the next five are set only in runs of a user's application."""
     connection: int = 0

@@ -1,4 +1,4 @@
-"""Paxos ballots: how many decided nothing, and how often a node took a value for chosen too early.
+"""Paxos ballots: how soon one chose a value, how many decided nothing, and how often a node believed it too early.
 
 A *ballot* is one attempt of a proposer to get a value chosen. A *slot* is a position in the log of Multi-Paxos;
 single-decree Paxos has only slot 0. A value is chosen once a quorum of acceptors has accepted it in one ballot.
@@ -7,6 +7,7 @@ single-decree Paxos has only slot 0. A value is chosen once a quorum of acceptor
 from collections import defaultdict
 from typing import ClassVar
 
+from chaosctl.analysis.history.choices import SINGLE_DECREE_WORKLOAD, first_choices
 from chaosctl.analysis.history.event_types.consensus import (
     Accepted,
     Ballot,
@@ -21,6 +22,7 @@ from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.analysis.metrics.needs import AnyOf
+from chaosctl.support.units import NS_PER_S
 
 _SlotBallot = tuple[int, Ballot]
 """A slot and a ballot in it. Multi-Paxos uses the same ballot for many slots."""
@@ -81,3 +83,28 @@ class BallotsWasted:
         # Only decided slots count. In any other slot, a ballot may still have been under way when the run ended.
         wasted_ballots = [ballot for slot, ballot in all_ballots - deciding_ballots if slot in decided_slots]
         return [MeasuredValue(len(wasted_ballots), samples=len(decided_slots))]
+
+
+class TimeToChosen:
+    """Time from the first proposal of a client until a quorum of acceptors has accepted a value under one ballot."""
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs = (AnyOf(workloads=(SINGLE_DECREE_WORKLOAD,)), AnyOf(events=("accepted",)))
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the time, or a lower bound if no value was chosen; nothing without a proposal or a quorum."""
+        recording, info = observed.recording, observed.recording.info
+        if info.workload != SINGLE_DECREE_WORKLOAD or info.quorum is None:
+            return []
+        start_ns = next((row.time for row in recording.operations if row.f == "propose"), None)
+        if start_ns is None:
+            return []
+        if choices := first_choices(recording):
+            return [MeasuredValue((choices[0][-1].time - start_ns) / NS_PER_S, samples=1)]
+        if any(row.f == "propose" and row.type == "ok" for row in recording.operations):
+            return []  # The acceptors do not report what they accept.
+        waited = MeasuredValue(max(0, info.end_ns - start_ns) / NS_PER_S, samples=1)
+        waited.mark_as_lower_bound()
+        return [waited]

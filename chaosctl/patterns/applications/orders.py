@@ -647,6 +647,7 @@ ORDERS = Pattern(
     workloads=("shop",),
     checks=("orders-kept", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
     sometimes=("asked_again", "found_empty"),
+    work_fields=("number", "order"),
     options=OrdersOptions,
     settle=1.0,
     broken={

@@ -136,12 +136,16 @@ class Promised(Event):
 
     ballot: int
 
+    cells = {"promised": "{ballot}"}
+
 
 class EntriesAccepted(Event, tag="accepted"):
     """A copy has saved entries of this term's leader. `value`: how many entries it has now."""
 
     ballot: int
     value: int
+
+    cells = {"last saved": "{value} entries, term {ballot}"}
 
 
 class TookOver(Event):
@@ -158,6 +162,7 @@ class Discarded(Event):
     numbers: list[int]
 
     caption = "discards {numbers}"
+    cells = {"last saved": ""}
 
 
 # One copy of the entries.

@@ -131,6 +131,13 @@ class LeaseGranted(Message):
     is_periodic = True
 
 
+class SlotAccepted(ProposalAccepted, tag="accepted"):
+    """An acceptor accepted a command. That is too long for a diagram, and its slot says more."""
+
+    caption = "accepts slot {slot}, ballot {ballot}"
+    cells = {"last accepted": "slot {slot}, {ballot}"}
+
+
 # The proposer, which may lead (paper, 2.2 and 3).
 
 
@@ -444,7 +451,7 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
         self.promise(accept.ballot)
         self.accepted[accept.slot] = Proposal(accept.ballot, accept.command)
         self.store.put(f"{ACCEPTED_PREFIX}{accept.slot}", Proposal(accept.ballot, accept.command))
-        accepted = ProposalAccepted(slot=accept.slot, ballot=accept.ballot, value=accept.command)
+        accepted = SlotAccepted(slot=accept.slot, ballot=accept.ballot, value=accept.command)
         self.emit(accepted, durable=True)
         await self.store.sync("accept")
         await self.reply(accept, AcceptedSlot(ballot=accept.ballot, slot=accept.slot))

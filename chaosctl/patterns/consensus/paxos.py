@@ -141,6 +141,8 @@ class Promised(Event):
     ballot: Ballot
     slot: int | msgspec.UnsetType = 0
 
+    cells = {"promised": "{ballot}"}
+
 
 class Proposed(Event):
     """A proposer picked the value of its ballot."""
@@ -158,6 +160,7 @@ class ProposalAccepted(Event, tag="accepted"):
     slot: int = 0
 
     caption = "accepts {ballot}, value {value}"
+    cells = {"promised": "{ballot}", "accepted": "{ballot}: {value}"}
 
 
 class BallotRefused(Event, tag="refused"):
@@ -176,6 +179,7 @@ class ChosenSeen(Event):
     slot: int = 0
 
     caption = "sees value {value} chosen"
+    cells = {"learned": "{value}"}
 
 
 class Learned(Event):
@@ -184,6 +188,10 @@ class Learned(Event):
     ballot: Ballot
     value: object
     slot: int = 0
+
+    caption = "learns value {value}"
+    is_milestone = True
+    cells = {"learned": "{value}"}
 
 
 # The proposer (paper, 2.2).

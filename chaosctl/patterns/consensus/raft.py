@@ -19,7 +19,7 @@ from typing import Annotated
 
 import msgspec
 
-from chaosctl.node.event import Event
+from chaosctl.node.event import LOG_ENTRY, Event
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import Pattern, Timeout, Variants, majority
 from chaosctl.patterns.consensus.state_machine import (
@@ -97,6 +97,8 @@ class EntryAppended(Event, tag="appended"):
     before: int
     command: Command
 
+    cells = {"log": LOG_ENTRY}
+
 
 class Committed(Event):
     """A node knows that the entry at this index is committed. `by`: the term in which it learned this."""
@@ -106,6 +108,7 @@ class Committed(Event):
     by: int
 
     caption = "commits entry {index} of term {term}"
+    cells = {"commit": "{index}"}
 
 
 # The replica.

@@ -218,6 +218,8 @@ class CommandApplied(Event, tag="applied"):
     index: int
     command: Command
 
+    cells = {"applied": "{index}"}
+
 
 class SnapshotInstalled(Event, tag="installed"):
     """A store replaced its state with that of another store, after this slot."""

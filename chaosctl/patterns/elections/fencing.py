@@ -69,6 +69,7 @@ class Fenced(Event):
     highest: int
 
     caption = "refuses token {token}, has seen {highest}"
+    is_milestone = True
 
 
 class WorkWritten(Event, tag="written"):
@@ -79,6 +80,7 @@ class WorkWritten(Event, tag="written"):
     position: int
 
     caption = "accepts token {token}"
+    cells = {"last token": "{token} of {holder}"}
 
 
 # The roles.

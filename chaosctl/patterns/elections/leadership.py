@@ -34,6 +34,7 @@ class BecameLeader(Event):
     """For a lease: the seconds after which it ends, by any clock that is within the limits."""
 
     caption = "leads term {term}"
+    cells = {"term": "{term}", "follows": ""}
 
 
 class SteppedDown(Event):
@@ -43,6 +44,7 @@ class SteppedDown(Event):
     why: str
 
     caption = "steps down"
+    cells = {"term": ""}
 
 
 class LeaderSeen(Event):
@@ -52,6 +54,7 @@ class LeaderSeen(Event):
     leader: str
 
     caption = "follows {leader}"
+    cells = {"term": "{term}", "follows": "{leader}"}
 
 
 # Who leads.

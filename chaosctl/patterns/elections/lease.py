@@ -74,6 +74,8 @@ class LeaseGranted(Event, tag="granted"):
     term: int
     candidate: str
 
+    cells = {"last grant": "{candidate} in {term}"}
+
 
 class Renewed(Event):
     """The holder renewed its lease. `at_most`: as in `BecameLeader`."""

@@ -100,10 +100,20 @@ class HeartbeatAck(Message):
 # Events: what the checks compare with the paper's guarantees (figure 3).
 
 
+class TermEntered(Event):
+    """A node heard of this newer term."""
+
+    term: int
+
+    cells = {"term": "{term}"}
+
+
 class BecameCandidate(Event):
     """A node entered this term to ask for votes."""
 
     term: int
+
+    cells = {"term": "{term}"}
 
 
 class Voted(Event):
@@ -111,6 +121,8 @@ class Voted(Event):
 
     term: int
     candidate: str
+
+    cells = {"term": "{term}", "last vote": "{candidate} in {term}"}
 
 
 class VoteSplit(Event):
@@ -333,6 +345,7 @@ class Voter(Role["VoterOptions"]):
             self.step_down("newer-term")
             self.current_term, self.voted_for = term, ""
             self.store.put("vote", (term, ""))
+            self.emit(TermEntered(term=term), durable=True)
 
     def step_down(self, why: str) -> None:
         """Become a follower. A leader refuses the clients that wait."""

@@ -104,6 +104,7 @@ class WentAlone(Event):
     term: int
 
     caption = "goes on alone"
+    is_milestone = True
 
 
 class Sequenced(Event):

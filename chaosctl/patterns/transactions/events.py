@@ -85,6 +85,8 @@ class Began(Event):
     gid: str
     participants: Sequence[str]
 
+    cells = {"decision": "none yet"}
+
 
 class Decided(Event):
     """The transaction will commit, or abort for this cause."""
@@ -95,6 +97,7 @@ class Decided(Event):
     cause: str | UnsetType = UNSET
 
     caption = "decides to {decision}, cause {cause}"
+    cells = {"decision": "{decision}"}
 
 
 class Ended(Event):
@@ -110,6 +113,7 @@ class Prepared(Event):
     effects: Effects
 
     caption = "prepared"
+    cells = {"own part": "prepared"}
 
 
 class BranchCommitted(Event, tag="committed"):
@@ -118,6 +122,7 @@ class BranchCommitted(Event, tag="committed"):
     gid: str
 
     caption = "commits"
+    cells = {"own part": "committed"}
 
 
 class Aborted(Event):
@@ -126,6 +131,17 @@ class Aborted(Event):
     gid: str
 
     caption = "aborts"
+    cells = {"own part": "aborted"}
+
+
+class Compensated(Event):
+    """A node has undone a step that it had done before."""
+
+    gid: str
+
+    caption = "has compensated"
+    is_milestone = True
+    cells = {"own part": "compensated"}
 
 
 class Absorbed(Event):
@@ -143,6 +159,8 @@ class EmptyRollback(Event):
     gid: str
 
     caption = "has nothing to undo"
+    is_milestone = True
+    cells = {"own part": "nothing to undo"}
 
 
 class AcceptedTransfer(Event):
@@ -161,6 +179,7 @@ class MessageStored(Event):
     message: str
 
     caption = "saves the message"
+    cells = {"message": "stored"}
 
 
 class MessageAcknowledged(Event):
@@ -181,3 +200,5 @@ class MessageDone(Event):
     """All consumers have confirmed the message."""
 
     message: str
+
+    cells = {"message": "done"}

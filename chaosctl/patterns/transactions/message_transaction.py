@@ -130,6 +130,9 @@ class Checked(Event):
 
     gid: str
 
+    caption = "checks back"
+    is_milestone = True
+
 
 class DeadLettered(Event):
     """The broker gave up a message. It delivers it again if an operator wants this."""
@@ -139,6 +142,8 @@ class DeadLettered(Event):
     tries: int
 
     caption = "gives up after {tries} tries"
+    is_milestone = True
+    cells = {"message": "given up"}
 
 
 # The producer and the consumer: every node that holds accounts is both.
@@ -519,6 +524,7 @@ MESSAGE_TRANSACTION = Pattern(
         "local-conservation",
         "refusals-justified",
     ),
+    work_fields=("gid", "message"),
     options=MessageTransactionOptions,
     placement=place_roles,
     grace=2.0,

@@ -33,6 +33,7 @@ from chaosctl.patterns.transactions.events import (
     AcceptedTransfer,
     Began,
     Cause,
+    Compensated,
     Decided,
     Effects,
     EmptyRollback,
@@ -302,6 +303,7 @@ class ResourceManager(Role["SagaOptions"]):
         reversal = accounts.negate(effects)
         await accounts.apply_effects(transaction, reversal)
         accounts.record_effects(self, f"{gid}/back", reversal)
+        self.emit(Compensated(gid=gid), durable=True)
 
     async def lock_fence(self, transaction: Transaction, gid: str) -> Fence | None:
         """Return the saga's fence, or None if it is unknown here. The row stays locked until the transaction ends."""

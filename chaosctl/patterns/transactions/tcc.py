@@ -84,6 +84,13 @@ class Done(Message):
     """The step is on disk here."""
 
 
+class Cancelled(Aborted, tag="aborted"):
+    """A node has released what its Try had reserved."""
+
+    caption = "cancels its reservation"
+    is_milestone = True
+
+
 class Frozen(Event):
     """What a node has reserved on its accounts at the time of an audit."""
 
@@ -282,7 +289,7 @@ class Participant(Role["TccOptions"]):
                 await self.business.cancel(transaction, await self.read_effects(transaction, cancel.gid))
             if fence != Fence.CANCELLED:
                 await transaction.put(f"fence/{cancel.gid}", Fence.CANCELLED)
-                event = Aborted(gid=cancel.gid) if fence == Fence.TRIED else EmptyRollback(gid=cancel.gid)
+                event = Cancelled(gid=cancel.gid) if fence == Fence.TRIED else EmptyRollback(gid=cancel.gid)
                 self.emit(event, durable=True)
             else:
                 self.emit(Absorbed(gid=cancel.gid))

@@ -124,11 +124,15 @@ class VotedNo(Event):
     why: str
     cause: str
 
+    cells = {"own part": "voted no"}
+
 
 class ReadOnly(Event):
     """A participant only read, and takes no part in phase 2."""
 
     gid: str
+
+    cells = {"own part": "read only"}
 
 
 class Asked(Event):
@@ -145,6 +149,8 @@ class Presumed(Event):
     cause: str
 
     caption = "has no record, presumes {decision}"
+    is_milestone = True
+    cells = {"decision": "presumes {decision}"}
 
 
 class HeuristicDecision(Event):
@@ -165,6 +171,7 @@ class HeuristicMixed(Event):
     decision: str
 
     caption = "the manager had decided to {decision}"
+    is_milestone = True
 
 
 # The transaction manager (the paper's coordinator).

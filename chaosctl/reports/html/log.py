@@ -9,7 +9,7 @@ A page has room for MAX_RECORDS. Of a longer run, the log has an equal part arou
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import islice
+from itertools import chain, islice
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call, calls_of
@@ -19,27 +19,32 @@ from chaosctl.analysis.history.recording import Recording, RunInfo, cached_per_r
 from chaosctl.analysis.history.records import END_OF_TIME, NOT_SENT, EventRow, FaultRow, MessageRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.node.messages import RUNNER
+from chaosctl.reports.formatting import join_nonempty
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
 from chaosctl.reports.sequence.notes import Notes
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, NoteKind, Step, join
-from chaosctl.reports.sequence.threads import MAX_ROWS, Delivered, Emitted, Entry, Sent, Thread, entries_between
+from chaosctl.reports.sequence.threads import (
+    MAX_TOTAL_ROWS,
+    Delivered,
+    Emitted,
+    Entry,
+    Sent,
+    Thread,
+    entries_between,
+    work_id,
+)
 from chaosctl.reports.sequence.words import answer_words, request_words, words_for
 from chaosctl.reports.transcript import Row, rows_in_order
 from chaosctl.support.units import NS_PER_MS
 
-MAX_RECORDS = MAX_ROWS
+MAX_RECORDS = MAX_TOTAL_ROWS
 """Lines of the run's four files: as many as `entries_between` reads at once. A message takes two."""
 
 MAX_LIFELINES = 60
 
 MIN_LATE_NS = 20 * NS_PER_MS
 """A message that a fault delayed for longer gets a second row where it arrives."""
-
-CAPTION = (
-    "A message is drawn where it was sent. Which operation caused it is inferred from the logs. "
-    "Messages of a node to itself are left out."
-)
 
 
 class Part(NamedTuple):
@@ -55,23 +60,37 @@ class Log(NamedTuple):
 
     diagram: Diagram
     parts: list[Part]
+    outside: list[Step]
+    """The request and the answer of each operation that the reader can click, where the parts lack them."""
 
 
-def log_of(recording: Recording, times_ns: Sequence[int]) -> Log:
+def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Call]) -> Log:
     """Return the whole run, or if it is too long, what happened around these times. Raises BadInput for a bad file."""
     records = list(islice(rows_in_order(recording), MAX_RECORDS + 1))
     excerpts = [_Excerpt(None, records)] if len(records) <= MAX_RECORDS else _excerpts(recording, times_ns)
     parts = [Part(gap_ns, join(_steps_of(recording, records))) for gap_ns, records in excerpts]
-    names = dict.fromkeys(name for part in parts for step in part.steps for name in step.lifelines)
+    inside = {record.index for _, records in excerpts for record in records if isinstance(record, Operation)}
+    rows = {row.index: row for call in clickable for row in call.rows if row.index not in inside}
+    outside = list(_steps_of(recording, [rows[index] for index in sorted(rows)]))
+    names = dict.fromkeys(name for step in chain(outside, *(part.steps for part in parts)) for name in step.lifelines)
     ordered = list(dict.fromkeys([*([CLIENT] if CLIENT in names else []), *recording.info.nodes, *names]))
-    caption = (
-        CAPTION if recording.info.sees_messages else f"{CAPTION} chaosctl may not see all messages of these nodes."
-    )
+    caption = _caption(recording.info)
     if len(ordered) > MAX_LIFELINES:
         ordered, caption = ordered[:MAX_LIFELINES], f"{caption} Only the first {MAX_LIFELINES} lifelines are drawn."
         parts = [Part(gap_ns, [step for step in steps if {*step.lifelines} <= {*ordered}]) for gap_ns, steps in parts]
+        outside = [step for step in outside if {*step.lifelines} <= {*ordered}]
     lifelines = [Lifeline(name, _special_roles(name, recording.info)) for name in ordered]
-    return Log(Diagram(lifelines, (), caption, faults=Phases.of(recording).faults, terms=terms_of(recording)), parts)
+    diagram = Diagram(lifelines, (), caption, faults=Phases.of(recording).faults, terms=terms_of(recording))
+    return Log(diagram, parts, outside)
+
+
+def _caption(info: RunInfo) -> str:
+    return join_nonempty(
+        " ",
+        "A message is drawn where it was sent. Messages of a node to itself are left out.",
+        "" if info.records_causes else "Which operation caused a message is inferred from the logs.",
+        "" if info.sees_messages else "chaosctl may not see all messages of these nodes.",
+    )
 
 
 def _special_roles(node: str, info: RunInfo) -> tuple[str, ...]:
@@ -120,7 +139,7 @@ def _steps_of(recording: Recording, records: Sequence[Row]) -> Iterator[Step]:
         faults=[record for record in records if isinstance(record, FaultRow)],
         messages=lambda: (record for record in records if isinstance(record, MessageRow)),
     )
-    entries = entries_between(excerpt, -END_OF_TIME, END_OF_TIME)
+    entries = entries_between(excerpt, -END_OF_TIME, END_OF_TIME, reads_all=True)
     steps = _Steps(recording, entries)
     for entry in entries:
         yield from steps.of(entry)
@@ -199,7 +218,7 @@ class _Steps:
             is_answer=row.is_answer or row.in_reply_to is not None,
             is_periodic=message.is_periodic and thread is None,
             operation=_operation_of(thread),
-            transaction=str(message.fields.get("gid", "")),
+            transaction=work_id(self._info, message.fields),
         )
         return _with_fate(arrow, message)
 
@@ -208,14 +227,14 @@ class _Steps:
         kinds: dict[str | None, NoteKind] = {info.leader_event: "leads", info.stepped_down_event: "steps-down"}
         if row.role == RUNNER:
             yield from self._notes.of_event(event)
-        elif row.event in kinds or row.event in info.event_captions:
+        elif row.event in kinds or row.event in info.event_captions or row.event in info.milestones:
             yield Note(
                 time_ns=row.time,
                 lifelines=(row.node,),
                 text=words_for(row.event, row.fields, info.event_captions.get(row.event)),
                 kind=kinds.get(row.event, "event"),
                 operation=None if row.event in kinds else _operation_of(event.thread),
-                transaction=str(row.fields.get("gid", "")),
+                transaction=work_id(info, row.fields),
             )
 
 

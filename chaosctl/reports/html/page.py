@@ -82,6 +82,8 @@ def _run_page(run: StoredRun) -> str:
         title = f"fail: {baseline_text.title(run.baseline)}"
     facts = facts_of(run)
     rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
+    operations = plots.latency_plot(run, scale)
+    clickable = [point.call for group in operations.groups for point in group.drawn if point.call]
     explanations = explain_checks(run)
     drawings = [Markup(drawing_of(run.recording, one.check) or "") for one in explanations]  # noqa: S704 - escaped.
     return render_template(
@@ -92,13 +94,13 @@ def _run_page(run: StoredRun) -> str:
         story=story,
         highlights=_highlights(run, story),
         timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
-        diagram=figure_of_run(run, [fact.time_ns for fact in facts[:MAX_TIMELINE_LINES]]),
+        diagram=figure_of_run(run, [fact.time_ns for fact in facts[:MAX_TIMELINE_LINES]], clickable),
         summary=summary,
         symbols=UNICODE,
         scale=scale,
         bands=fault_bands(phases, scale),
         bands_left_out=max(0, len(phases.faults) - MAX_BANDS),
-        operations=plots.latency_plot(run, scale),
+        operations=operations,
         has_charts=len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
         evidence=zip(explanations, drawings, strict=True),

@@ -7,6 +7,7 @@ the reader picks parts.
     rows        kind, time, text, the lifelines that it is `on`, and `senders` if it is an arrow. All by position.
                 `statuses` has a letter per lifeline: running, leader, paused or down.
                 A gap has the rows that are `folded` into it, or else the `command` that shows them.
+                A row that `is_outside` lies in a gap of the log, and is drawn only with its operation.
     states      the table beside the diagram (states.py)
 
 Times that end in `_ns` are nanoseconds. A key without a value is left out.
@@ -20,6 +21,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import CLIENT, RequestFlow
@@ -30,7 +32,7 @@ from chaosctl.reports.html.states import NO_STATES, states_at, transaction_of
 from chaosctl.reports.sequence.diagram import Diagram, Row
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.request import diagram_of_request
-from chaosctl.reports.sequence.steps import Arrow, Note
+from chaosctl.reports.sequence.steps import Arrow, Note, Step
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 
@@ -48,14 +50,14 @@ class Figure(NamedTuple):
     """JSON, compressed with gzip and encoded as Base64. It is empty if there is no log."""
 
 
-def figure_of_run(run: StoredRun, times_ns: Sequence[int]) -> Figure | None:
-    """Return a run's first diagram and its log, which has at least these times. None if there is nothing to draw."""
+def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[Call]) -> Figure | None:
+    """Return a run's first diagram and its log, which has at least these times and calls. None if it is empty."""
     diagram = diagram_of(run)
     if diagram is None:
         return None
     rows = list(_rows_with_folds(diagram, run))
     try:
-        log = log_of(run.recording, times_ns)
+        log = log_of(run.recording, times_ns, clickable)
         first = _as_json(diagram, rows, run.recording)
         whole = _as_json(log.diagram, list(_rows_of_log(log, run)), run.recording)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
@@ -102,14 +104,18 @@ def _rows_of_log(log: Log, run: StoredRun) -> Iterator[Json]:
     for part in log.parts:
         if part.gap_before_ns:
             yield _beyond_the_page(run, *part.gap_before_ns)
-        if not part.steps:
-            continue
+        yield from _rows_of_steps(log, part.steps)
+    yield from (row | {"is_outside": True} for row in _rows_of_steps(log, log.outside))
+
+
+def _rows_of_steps(log: Log, steps: Sequence[Step]) -> Iterator[Json]:
+    if steps:
         # A row asks every fault and term for the statuses, and a long run has thousands.
-        start_ns, end_ns = part.steps[0].time_ns, part.steps[-1].time_ns
+        start_ns, end_ns = steps[0].time_ns, steps[-1].time_ns
         faults = [one for one in log.diagram.faults if one.start_ns <= end_ns and one.end_ns >= start_ns]
         terms = [one for one in log.diagram.terms if one.start_ns <= end_ns and one.end_ns >= start_ns]
         diagram = replace(log.diagram, faults=faults, terms=terms)
-        yield from (_row(row, diagram) for row in diagram.rows_of(part.steps))
+        yield from (_row(row, diagram) for row in diagram.rows_of(steps))
 
 
 def _beyond_the_page(run: StoredRun | None, start_ns: int, end_ns: int) -> Json:

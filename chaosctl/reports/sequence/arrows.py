@@ -13,7 +13,7 @@ from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
-from chaosctl.reports.sequence.threads import Delivered, Sent
+from chaosctl.reports.sequence.threads import Delivered, Sent, work_id
 from chaosctl.reports.sequence.words import answer_words, request_words, words_for
 from chaosctl.support.units import NS_PER_MS
 
@@ -30,7 +30,7 @@ class Arrows:
     def __init__(self, recording: Recording, scene: Scene, far_side: Sequence[str]) -> None:
         self._scene = scene
         self._far_side = far_side
-        self._captions = recording.info.message_captions
+        self._info = recording.info
         self._clients = {row.client for row in recording.operations}
         self._crashes = [row for row in recording.faults if (row.kind, row.phase) == ("crash", "applied")]
         self._faults_at_a_type = {row.occurrence for row in recording.faults if _aims_at_a_message_type(row)}
@@ -121,14 +121,14 @@ class Arrows:
             time_ns=row.time,
             senders=(row.process,),
             receivers=(row.dest,),
-            label=words_for(row.type, message.fields, self._captions.get(row.type)),
+            label=words_for(row.type, message.fields, self._info.message_captions.get(row.type)),
             arrived_ns=message.delivered_ns or 0,
             lost=frozenset([row.dest] if message.lost_because else []),
             is_answer=row.in_reply_to is not None,
             is_of_request=_is_new_broadcast(message),
             rank=self._rank(message),
             topic=row.type,
-            transaction=str(message.fields.get("gid", "")),
+            transaction=work_id(self._info, message.fields),
         )
 
     def _rank(self, message: Sent) -> Rank:

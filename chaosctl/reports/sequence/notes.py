@@ -17,7 +17,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Note, NoteKind, Rank
-from chaosctl.reports.sequence.threads import Emitted, Entry
+from chaosctl.reports.sequence.threads import Emitted, Entry, work_id
 from chaosctl.reports.sequence.words import circumstances_of, words_for
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -98,7 +98,7 @@ class Notes:
                 is_evidence=row.id in self._scene.evidence.events,
                 rank=rank,
                 topic=row.event,
-                transaction=str(row.fields.get("gid", "")),
+                transaction=work_id(self._info, row.fields),
             )
 
     def _event_kind(self, row: EventRow) -> NoteKind:
@@ -114,7 +114,7 @@ class Notes:
         follows_itself = row.fields.get("leader") == row.node  # The note would say "n4 follows n4".
         if event not in scene.actions or row.event not in scene.shown_events:
             return None
-        if self._event_kind(row) != "event":  # The leader changes.
+        if self._event_kind(row) != "event" or event in scene.milestone_events:
             return Rank.TURN
         is_rare = self._event_counts[row.event] <= len(self._info.nodes)
         return None if follows_itself else Rank.CLUE if is_rare else Rank.STEP

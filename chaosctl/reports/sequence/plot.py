@@ -4,7 +4,7 @@ A diagram has few rows. It fills them with *parts*, each drawn whole and with al
 
 1. The faults, the evidence of a failure, and what the faults aimed at.
 2. The changes of the leader that precede a failure, the latest first. Then the first change, with all its election.
-3. The operations that the scene follows.
+3. The milestones, and the operations that the scene follows.
 4. What the sides of a partition learn when it heals, and the faults that the arrows already show.
 """
 
@@ -38,9 +38,15 @@ class Plot:
         yield from ([step] for _, step in reversed(self._drawn) if step.rank == Rank.ESSENTIAL)
         yield from (self._shown_by.get(action, []) for action in self._scene.aimed_at)
         yield from self._elections()
+        yield from self._milestones()
         yield from self._followed_operations()
         yield from (self._shown_by.get(event, []) for event in self._scene.reunion)
         yield from ([step] for step in faults[: 2 * MAX_FAULTS])
+
+    def _milestones(self) -> Iterator[list[Step]]:
+        for milestone in self._scene.milestones:
+            events = [event for event in self._scene.milestone_events if event.row.id in milestone.events]
+            yield [step for event in events for step in self._shown_by.get(event, [])]
 
     def _followed_operations(self) -> Iterator[list[Step]]:
         calls = self._scene.calls

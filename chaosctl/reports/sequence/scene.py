@@ -2,9 +2,9 @@
 
 1. The time span. For a failure, it reaches from the faults to blame to the evidence. Otherwise it covers the first
    fault and the recovery.
-2. The few operations to follow: those of the evidence, and the one in which a fault's trigger fired. Without such a
-   victim, one that was served despite the fault and one that was not. If these do not show how the system normally
-   serves an operation, an early one does. A rival that one of them outran comes last.
+2. The few operations to follow: those of the evidence or of the milestones, and the one in which a fault's trigger
+   fired. Without such a victim, one that was served despite the fault and one that was not. If these do not show how
+   the system normally serves an operation, an early one does. A rival that one of them outran comes last.
 3. The messages and events: all that these operations caused, the background of the time span, and what led to them.
 
 A *thread* is an operation with all that it caused, and the *background* is what nodes did on their own (threads.py).
@@ -20,6 +20,8 @@ from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import merge_spans
+from chaosctl.reports.milestones import Milestone, milestones_of
 from chaosctl.reports.sequence.threads import (
     Action,
     Emitted,
@@ -27,9 +29,9 @@ from chaosctl.reports.sequence.threads import (
     Sent,
     Thread,
     entries_between,
-    values_of,
     with_causes,
 )
+from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
 from chaosctl.support.units import NS_PER_MS
 
 # A scene shows only this many of each.
@@ -49,9 +51,6 @@ MARGIN_NS = 500 * NS_PER_MS
 
 MAX_OVERDUE_NS = 50 * NS_PER_MS
 """An operation that was due even earlier before a fault has failed for another reason."""
-
-MAX_TRIGGER_NS = 5 * NS_PER_MS
-"""An event so close to the start of a fault has triggered it, or is the reaction to it."""
 
 
 @dataclass(frozen=True)
@@ -84,6 +83,8 @@ class Scene:
     """The names of the events that are shown even if they are no evidence."""
     leader_events: frozenset[str] = frozenset()
     """Those of them that begin or end a term."""
+    milestones: Sequence[Milestone] = ()
+    """They are shown wherever they lie. The scene of a failure has none: its rows are for the evidence."""
 
     @cached_property
     def messages(self) -> list[Sent]:
@@ -102,7 +103,7 @@ class Scene:
 
         Heartbeats, and what all nodes tell all others, would take most rows. They are shown only as causes or evidence.
         """
-        wanted: list[Action] = [*self.cited, *self.aimed_at, *self.reunion]
+        wanted: list[Action] = [*self.cited, *self.aimed_at, *self.reunion, *self.milestone_events]
         messages = [message for message in self.messages if not message.is_periodic and self._includes(message)]
         wanted += [message for message in messages if not _is_all_to_all(message)]
         events = [event for event in self.events if event.row.event in self.shown_events]
@@ -124,6 +125,11 @@ class Scene:
         return [*messages, *(event for event in self.events if event.row.id in self.evidence.events)]
 
     @cached_property
+    def milestone_events(self) -> list[Emitted]:
+        ids = {event_id for milestone in self.milestones for event_id in milestone.events}
+        return [event for event in self.events if event.row.id in ids]
+
+    @cached_property
     def aimed_at(self) -> list[Action]:
         """For each fault that has one: what fired its trigger, the first message that it picked, or who obeyed it."""
         return [action for fault in self.faults if (action := next(self._aims_of(fault), None))]
@@ -140,7 +146,7 @@ class Scene:
         shown = [*followed, *filter(self._tells_of_a_leader, events)]
         if partition is None or any(partition.end_ns <= event.row.time <= self.end_ns for event in shown):
             return []
-        values = set().union(*(values_of(event.row.fields) for event in followed))
+        values = set().union(*(_values(event) for event in followed))
         later = [
             event for event in events if partition.end_ns <= event.row.time <= self.end_ns and event.thread is None
         ]
@@ -148,7 +154,7 @@ class Scene:
         for side in partition.row.groups:
             news = [event for event in later if event.row.node in side and _has_sender_outside(event, side)]
             if news:
-                found.append(max(news[:MAX_CANDIDATES], key=lambda event: len(values & values_of(event.row.fields))))
+                found.append(max(news[:MAX_CANDIDATES], key=lambda event: len(values & _values(event))))
         return found
 
     def _includes(self, action: Action) -> bool:
@@ -184,6 +190,7 @@ class Scene:
 def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     """Return the scene of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
     scene = scene_of_failure(recording, failed) if failed else _scene_of_first_fault(recording)
+    scene = replace(scene, milestones=() if failed else milestones_of(recording))
     workload = workload_calls(recording)
     if is_scripted(recording):
         scene = replace(scene, start_ns=0, calls=scene.calls | _by_index(_without_crowds(workload)))
@@ -192,6 +199,7 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
 
     victim = _first_thread(scene.aimed_at) if scene.faults else _thread_with_a_loss(scene, workload)
     threads = [*_evidence_threads(scene), *([] if victim is None else [victim])]
+    threads += [event.thread for event in scene.milestone_events if event.thread is not None]
     chosen = [*scene.calls.values(), *(call for call in workload if call.invoked.index in threads)]
     if not is_scripted(recording):
         chosen += _telling_calls(recording, scene, early, victim)
@@ -205,23 +213,20 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
 
 
 def _with_logs(recording: Recording, scene: Scene, early: Sequence[Call]) -> Scene:
-    """Return the scene with the log entries around its time span, its operations, its evidence and the early calls."""
+    """Return the scene with the log entries around its time span, operations, evidence, milestones and early calls."""
     calls = scene.calls.values()
     first_ns = min([scene.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
     last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.evidence.last_ns, *(call.ended_ns for call in calls)])
-    entries: list[Entry] = []
+    spans = [(first_ns, last_ns)]
+    spans += [(each.time_ns - MARGIN_NS, each.time_ns + MARGIN_NS // 5) for each in scene.milestones]
     if early:
-        early_first_ns, early_last_ns = min(call.invoked.time for call in early), early[-1].ended_ns + MARGIN_NS // 5
-        if early_last_ns < first_ns:
-            entries = entries_between(recording, early_first_ns, early_last_ns)
-        else:
-            first_ns, last_ns = min(first_ns, early_first_ns), max(last_ns, early_last_ns)
+        spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + MARGIN_NS // 5))
     info = recording.info
     leader_events = frozenset(filter(None, [info.leader_event, info.stepped_down_event]))
     return replace(
         scene,
-        entries=entries + entries_between(recording, first_ns, last_ns),
-        shown_events=leader_events.union(info.event_captions),
+        entries=[entry for span in merge_spans(spans) for entry in entries_between(recording, *span)],
+        shown_events=leader_events.union(info.event_captions, info.milestones),
         leader_events=leader_events,
     )
 
@@ -233,6 +238,10 @@ def _is_all_to_all(message: Sent) -> bool:
 
 def _has_sender_outside(event: Emitted, side: Sequence[str]) -> bool:
     return any(isinstance(cause, Sent) and cause.row.process not in side for cause in event.causes)
+
+
+def _values(event: Emitted) -> set[str]:
+    return set(map(repr, event.row.fields.items()))
 
 
 def _name(action: Action) -> str:
@@ -432,12 +441,7 @@ def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list
 def _requests_between_nodes(recording: Recording, scene: Scene) -> list[Sent]:
     """Return the messages that are no answers, and that make their operation worth following."""
     nodes = set(recording.info.nodes)
-    messages = [each for each in scene.messages if not each.request and {each.row.process, each.row.dest} <= nodes]
-    if recording.info.is_simulated:
-        return messages
-    # A real timer may fire just after a request arrives. We must not pick an operation for that coincidence.
-    counts = Counter((each.row.type, each.thread is None) for each in messages)
-    return [each for each in messages if counts[each.row.type, False] > counts[each.row.type, True]]
+    return [each for each in scene.messages if not each.request and {each.row.process, each.row.dest} <= nodes]
 
 
 def _first_thread(actions: Iterable[Action]) -> Thread:

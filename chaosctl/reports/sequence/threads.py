@@ -1,34 +1,30 @@
 """Tells what caused each message and event, so that a diagram can go back from a row to what led to it.
 
-The logs do not record causes, so they are inferred:
+The nodes of a pattern record the message that each task serves (node/causes.py). From that, a row follows from:
 
-1. A reply follows from its request.
-2. A row follows from the message that its node has just received, or has waited for the disk with. Of several, that is
-   the one with which it shares most values. If that message is one of a *round*, such as the votes of an election, the
-   row follows from all that have arrived.
-3. A row with the ID of a transaction, a task or a client's request follows only from rows of that work.
-4. A retry follows from the equal message that got no answer, or from the answers that left an operation open.
-5. A row follows from the one that its node has just written.
-6. An answer that names a ballot which its request lacks follows also from the request that brought this ballot.
+1. Its recorded cause. If that is one of a *round*, such as the votes of an election, from all that have arrived.
+2. The request that it answers, and the row that its task wrote before it.
+3. Without a message that woke its task: the last row of its node for the same operation, or the lost message that it
+   repeats. A row with the ID of a transaction or a task belongs to the operation that first named this ID.
+4. If it is an answer that names a ballot which its request lacks: the request that brought this ballot.
 
 A *thread* is an operation with all that it caused. What remains is *background*: a node did it because a timer fired.
 So are all heartbeats, and all messages of an election.
 
     c1 ─ write ─► n1         begins the thread of this write
-    n1 ─ append ─► n2        the same thread, by rule 2
-    n2 ─ ok ─► n1            the same thread, by rule 1
-    n1 ─ heartbeat ─► n2     background, because nothing has just arrived
+    n1 ─ append ─► n2        the same thread: its cause is the write
+    n2 ─ ok ─► n1            the same thread
+    n1 ─ heartbeat ─► n2     background
 
-A wrong guess only chooses the wrong rows. Each row that a diagram shows is in the logs.
+Other programs record no causes. There, the message that a node has just received stands in, and the diagram says so.
 """
 
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from functools import cached_property, partial
-from typing import Any
+from typing import Any, NamedTuple
 
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.transcript import Row, body_of, rows_in_order
@@ -43,22 +39,7 @@ ROWS_AFTER_FAULT = MAX_ROWS // 2
 MAX_TOTAL_ROWS = 2 * MAX_ROWS
 
 REACTION_NS = 3 * NS_PER_MS
-"""How soon a real process reacts to a message. A simulated node reacts in the same instant."""
-
-MAX_REMEMBERED = 32
-"""Deliveries per node."""
-
-MAX_PER_SYNC = 8
-"""Messages that count as waiting for one sync."""
-
-MAX_COMPARED_VALUES = 64
-"""Per message or event."""
-
-ADDRESS_FIELDS = ("type", "src", "msg_id", "in_reply_to")
-"""Equal values in these fields say nothing about causes."""
-
-WORK_ID_FIELDS = ("gid", "message", "task")
-"""The fields in which patterns name a transaction, a queued message or a task."""
+"""How soon a program that records no causes is taken to react to a message."""
 
 MIN_PERIODIC_ROUNDS = 8
 """A type that timers send so often, and through most of the time span, is periodic even if no class says so."""
@@ -85,19 +66,10 @@ class Sent:
     """It and its like: the copies of a message to several nodes, or what these nodes sent in return."""
     lost_because: str = ""
     delivered_ns: int | None = None
-    answer: "Sent | None" = field(default=None, repr=False)
-    """The answer that has arrived."""
     faults: set[int] = field(default_factory=set)
     """The fault occurrences that affected it."""
     sources: "list[Sent]" = field(default_factory=list, repr=False)
     """Those of its causes whose ballots it names. They are often the work of a rival."""
-
-    @cached_property
-    def values(self) -> set[tuple[str, object]]:
-        """What it is about. An answer is also about all that its request is."""
-        return (
-            {("", self.row.process)} | values_of(self.fields) | values_of(self.request.fields if self.request else {})
-        )
 
 
 @dataclass
@@ -121,11 +93,11 @@ Action = Sent | Emitted
 Entry = Sent | Delivered | Emitted | FaultRow | Operation
 
 
-def entries_between(recording: Recording, start_ns: int, end_ns: int) -> list[Entry]:
+def entries_between(recording: Recording, start_ns: int, end_ns: int, *, reads_all: bool = False) -> list[Entry]:
     """Return what happened in a closed time span, in order. Raises BadInput for a damaged log."""
     tracker = _Tracker(recording)
     entries: list[Entry] = []
-    limit = MAX_ROWS
+    limit = MAX_TOTAL_ROWS if reads_all else MAX_ROWS
     for row in rows_in_order(recording):
         if row.time > end_ns or len(entries) >= MAX_TOTAL_ROWS:
             break
@@ -152,23 +124,36 @@ def with_causes(actions: Iterable[Action], threads: frozenset[int]) -> set[Actio
     return found
 
 
+def work_id(info: RunInfo, fields: dict[str, Any]) -> str:
+    """Return the ID of the transaction or task in a message or an event, or in its first objects, or else ""."""
+    inner = (value[0] if isinstance(value, list) and value else value for value in fields.values())
+    tables = [table for table in (fields, *inner) if isinstance(table, dict)]
+    ids = (str(table[key]) for table in tables for key in info.work_fields if isinstance(table.get(key), str | int))
+    return next(ids, "").partition("/")[0]
+
+
+class _Wake(NamedTuple):
+    """One time that a task of a node woke up: for the message `cause`, or for a `timer` while it served that."""
+
+    node: str
+    cause: int
+    timer: int
+
+
 class _Tracker:
     """Follows the rows of a run in order, and remembers what the next ones may refer to."""
 
     def __init__(self, recording: Recording) -> None:
         self._info = recording.info
-        self._reaction_ns = 0 if recording.info.is_simulated else REACTION_NS
-        self._wakes = _Wakes(self._reaction_ns)
         self._messages: dict[int, Sent] = {}  # By the ID of their row.
         self._requests: dict[tuple[str, int | None], Sent] = {}  # By sender and msg_id.
         self._by_content: dict[tuple[str, str], Sent] = {}  # The latest by sender and body.
-        self._rounds: defaultdict[tuple[object, str], list[Sent]] = defaultdict(list)  # By origin and type.
+        self._rounds: dict[tuple[object, Thread, str], list[Sent]] = {}  # By origin, thread and type.
         self._operations: dict[str, Thread] = {}  # The latest of each client.
-        self._waiting: defaultdict[str, deque[Sent]] = defaultdict(partial(deque, maxlen=MAX_REMEMBERED))
-        """By node, the requests of clients that it has not answered."""
         self._by_work_id: dict[str, Thread] = {}
-        self._threads_with_work: set[Thread] = set()
+        self._written: dict[_Wake, Action] = {}  # The last row of a task.
         self._latest: dict[tuple[str, Thread], Action] = {}  # What a node last did or received for a thread.
+        self._last_deliveries: dict[str, Delivered] = {}  # By node.
         self._event_ids: set[str] = set()
         self._bearers: defaultdict[tuple[str, Ballot], dict[str, Sent]] = defaultdict(dict)
         """By node and ballot, the first request of each type that the node has answered to the ballot's owner."""
@@ -196,49 +181,26 @@ class _Tracker:
 
     def _sent(self, row: MessageRow) -> Sent:
         node, fields = row.process, body_of(row)
+        wake, content = self._wake_of(node, row), _content(node, fields)
         request = self._requests.get((row.dest, row.in_reply_to)) if row.in_reply_to is not None else None
         is_periodic = row.type in self._info.periodic_messages
-        content = _content(node, fields)
-        equal = None if request else self._by_content.get(content)
+        is_background = is_periodic or row.type in self._info.election_messages
+        thread = None if is_background else self._thread_of(wake, fields, request)
 
-        if node in self._operations:
-            message = Sent(row, fields, self._operations[node], is_periodic, request, causes=[], round=[])
-            if work_id := _work_id(fields):
-                self._by_work_id.setdefault(work_id, message.thread)
-        elif equal and row.time - equal.row.time <= self._reaction_ns and equal.row.dest != row.dest:  # A copy.
-            message = Sent(row, fields, equal.thread, is_periodic, request, equal.causes, equal.round)
+        round_ = self._round_of(wake, thread, row)
+        if copy := next((each for each in round_ if each.row.process == node and not request), None):
+            causes = copy.causes
         else:
-            thread, causes = self._origin(node, row.time, fields, request)
-            if equal and _is_likelier_a_retry(equal, row, causes):
-                thread, causes = equal.thread, _unanswered(equal)
-            woken_by = next((cause for cause in causes if isinstance(cause, Sent) and cause.row.dest == node), None)
-            if not causes and not is_periodic and (causes := self._retried(row, equal)):
-                thread = causes[0].thread
-            if is_periodic or row.type in self._info.election_messages:
-                thread = None
-            origin = id(woken_by.round) if woken_by else (node, row.time, thread)
-            message = Sent(row, fields, thread, is_periodic, request, causes, self._rounds[origin, row.type])
-
-        message.round.append(message)
+            causes = [request] if request else self._lost_copies(content)
+            causes += self._causes_of(wake, thread)
+        message = Sent(row, fields, thread, is_periodic, request, causes, round_)
+        round_.append(message)
         if request:
             self._trace_ballots(message, request)
-        if request and request in self._waiting[node]:
-            self._waiting[node].remove(request)
         self._messages[row.id] = self._requests[row.src or node, row.msg_id] = self._by_content[content] = message
         if not is_periodic:
-            self._latest[node, message.thread] = message
+            self._written[wake] = self._latest[node, thread] = message
         return message
-
-    def _trace_ballots(self, answer: Sent, request: Sent) -> None:
-        """Remember the ballots of a request, and link an answer to the earlier requests whose ballots it names."""
-        node, asked = answer.row.process, _ballots(request.fields)
-        for ballot in asked:
-            if ballot[1] == request.row.process and not request.is_periodic:
-                self._bearers[node, ballot].setdefault(request.row.type, request)
-        for ballot in sorted(_ballots(answer.fields) - asked):
-            if source := _likeliest(list(self._bearers[node, ballot].values()), answer.fields):
-                answer.sources.append(source)
-                answer.causes += source.round  # With its copies: one to the node itself has no arrow.
 
     def _arrived(self, row: MessageRow) -> Delivered | None:
         message = self._messages.get(row.id)
@@ -251,159 +213,86 @@ class _Tracker:
         message.lost_because = ""
         if message.delivered_ns is None:
             message.delivered_ns = row.time
-        if message.request:
-            message.request.answer = message
-        if message.row.process in self._operations:
-            self._waiting[message.row.dest].append(message)
-        if message.thread is not None:
-            self._latest[message.row.dest, message.thread] = message
-        self._wakes.wake(message.row.dest, row.time, message)
-        return Delivered(row.time, message)
+        self._latest[message.row.dest, message.thread] = message
+        delivery = self._last_deliveries[message.row.dest] = Delivered(row.time, message)
+        return delivery
 
     def _emitted(self, row: EventRow) -> Emitted | None:
-        if row.role == RUNNER and row.event == "synced":
-            duration_ns = row.fields.get("duration_ns")
-            self._wakes.synced(row.node, row.time - (duration_ns if isinstance(duration_ns, int) else 0), row.time)
-            return None
-        if row.id in self._event_ids:  # A node sends its durable events again after a restart.
+        is_repeat = row.id in self._event_ids  # A node sends its durable events again after a restart.
+        if is_repeat or (row.role, row.event) == (RUNNER, "synced"):
             return None
         if row.id:
             self._event_ids.add(row.id)
-        event = Emitted(row, *self._origin(row.node, row.time, row.fields, None))
+        wake = self._wake_of(row.node, row)
+        thread = self._thread_of(wake, row.fields, None)
+        if row.event == "point_reached" and (last := self._written.get(wake)):
+            thread = last.thread  # A point has no field that names its transaction.
+        event = Emitted(row, thread, self._causes_of(wake, thread))
         if row.role != RUNNER:
-            self._latest[row.node, event.thread] = event
+            self._written[wake] = self._latest[row.node, thread] = event
         return event
 
-    def _retried(self, row: MessageRow, equal: Sent | None) -> list[Action]:
-        """Return what made a node try again when its timer fired, as a proposer does after a refusal and a pause."""
-        if equal and (unanswered := _unanswered(equal)):
-            return unanswered
-        if row.type in self._info.election_messages:
-            return []
-        node = row.process
-        latest = (self._latest.get((node, request.thread)) for request in self._waiting[node])
-        requests = [
-            each.request for each in latest if isinstance(each, Sent) and each.request and each.row.dest == node
-        ]
-        return [copy.answer for copy in requests[0].round if copy.answer] if len(requests) == 1 else []
+    def _wake_of(self, node: str, row: MessageRow | EventRow) -> _Wake:
+        if self._info.records_causes or node in self._operations:
+            return _Wake(node, row.cause, row.timer)
+        last = self._last_deliveries.get(node)
+        if last and row.time - last.time_ns <= REACTION_NS:
+            return _Wake(node, last.message.row.id, timer=0)
+        return _Wake(node, cause=0, timer=row.time // REACTION_NS)
 
-    def _origin(
-        self, node: str, time_ns: int, fields: dict[str, Any], request: Sent | None
-    ) -> tuple[Thread, list[Action]]:
-        """Return the thread and the causes of a node's message or event, by all rules but that for retries."""
-        work_id = _work_id(fields)
-        thread = request.thread if request else self._named_thread(work_id, fields)
-        recent = self._wakes.recent(node, time_ns)
-        if request:  # An answer that had to wait follows also from what ended the wait.
-            recent = [request] if request in recent else [each for each in recent if each.thread in (thread, None)]
-        elif thread is not None:
-            recent = [each for each in recent if each.thread == thread]
-        elif work_id:  # An operation seldom begins two transactions.
-            recent = [each for each in recent if each.thread not in self._threads_with_work] or recent
-        wake = _likeliest(recent, fields)
-        if thread is None and wake and not request:
-            thread = wake.thread
-        if work_id and not request and work_id not in self._by_work_id:
-            # If we missed its start, it gets a negative number, which no operation has.
-            thread = self._by_work_id[work_id] = -1 - len(self._by_work_id) if thread is None else thread
-            self._threads_with_work.add(thread)
+    def _thread_of(self, wake: _Wake, fields: dict[str, Any], request: Sent | None) -> Thread:
+        work = work_id(self._info, fields)
+        if wake.node in self._operations:
+            thread = self._operations[wake.node]
+        elif request and not request.is_periodic:
+            return request.thread
+        elif work in self._by_work_id:
+            return self._by_work_id[work]
+        else:
+            thread = cause.thread if (cause := self._messages.get(wake.cause)) else None
+        if work:
+            thread = -1 - len(self._by_work_id) if thread is None else thread
+            self._by_work_id.setdefault(work, thread)
+        return thread
 
-        causes: list[Action] = [request] if request else []
-        if wake and wake is not request:
-            arrived = (each for each in wake.round if each.row.dest == node and each.delivered_ns is not None)
-            causes += [wake, *(each for each in arrived if each is not wake)]
-        latest = self._latest.get((node, thread))
-        if latest and (time_ns - latest.row.time <= self._reaction_ns or (thread is not None and not wake)):
+    def _causes_of(self, wake: _Wake, thread: Thread) -> list[Action]:
+        causes: list[Action] = []
+        cause = self._messages.get(wake.cause)
+        if cause and (thread is not None or not wake.timer):  # A loop in the background outlives what started it.
+            causes += [each for each in cause.round if each.row.dest == wake.node and each.delivered_ns is not None]
+        is_resumed = thread is not None and (wake.timer or not cause or cause.thread != thread)
+        if (wake.cause or wake.timer) and (written := self._written.get(wake)) and written.thread == thread:
+            causes.append(written)
+        elif is_resumed and (latest := self._latest.get((wake.node, thread))):
             causes.append(latest)
-        if isinstance(handled := wake or latest, Sent):
-            self._wakes.handling[node] = handled
-        return thread, causes
+        return causes
 
-    def _named_thread(self, work_id: str, fields: dict[str, Any]) -> Thread:
-        """Return the thread of a known transaction or task, or that of the client for which a node sends a request."""
-        client, msg_id = fields.get("client"), fields.get("client_msg_id")
-        original = self._requests.get((client, msg_id)) if isinstance(client, str) and isinstance(msg_id, int) else None
-        return self._by_work_id.get(work_id, original.thread if original else None)
+    def _round_of(self, wake: _Wake, thread: Thread, row: MessageRow) -> list[Sent]:
+        """Return the earlier messages of a row's round. A second message on the same link begins a new round."""
+        cause = None if wake.timer else self._messages.get(wake.cause)
+        key = id(cause.round) if cause else wake, thread, row.type
+        links = ((each.row.process, each.row.dest) for each in self._rounds.setdefault(key, []))
+        if (row.process, row.dest) in links:
+            self._rounds[key] = []
+        return self._rounds[key]
 
+    def _lost_copies(self, content: tuple[str, str]) -> list[Action]:
+        """Return the lost messages that one with this content repeats."""
+        equal = self._by_content.get(content)
+        if equal is None or equal.is_periodic:
+            return []
+        return [each for each in equal.round if each.row.process == equal.row.process and each.lost_because]
 
-class _Wakes:
-    """Knows the messages that each node is handling, because they have just arrived or their sync has just ended."""
-
-    def __init__(self, reaction_ns: int) -> None:
-        self._reaction_ns = reaction_ns
-        self._wakes: defaultdict[str, deque[tuple[int, Sent]]] = defaultdict(partial(deque, maxlen=MAX_REMEMBERED))
-        self.handling: dict[str, Sent] = {}
-        """By node, the message that its last row followed from."""
-        self._last_syncs: dict[str, tuple[int, int]] = {}
-
-    def wake(self, node: str, time_ns: int, message: Sent) -> None:
-        self._wakes[node].append((time_ns, message))
-
-    def synced(self, node: str, began_ns: int, ended_ns: int) -> None:
-        """Wake the handlers that waited for a sync. If it had to queue, they came while the one before it ran."""
-        last_began_ns, last_ended_ns = self._last_syncs.get(node, (began_ns, began_ns))
-        since_ns = (last_began_ns if began_ns - last_ended_ns <= self._reaction_ns else began_ns) - self._reaction_ns
-        waiting = {message for at_ns, message in self._wakes[node] if since_ns <= at_ns <= began_ns}
-        for message in sorted(waiting, key=lambda each: (-(each.delivered_ns or 0), each.row.id))[:MAX_PER_SYNC]:
-            self.wake(node, ended_ns, message)
-        self._last_syncs[node] = began_ns, ended_ns
-
-    def recent(self, node: str, time_ns: int) -> list[Sent]:
-        """Return the messages that a row at this time may react to, the likeliest first.
-
-        Within an instant, a handler goes on until it waits, and the next ones start in order of arrival.
-        """
-        wakes = [wake for wake in self._wakes[node] if time_ns - wake[0] <= self._reaction_ns]
-        wakes.sort(key=lambda wake: (-wake[0], wake[1] is not self.handling.get(node)))
-        return list(dict.fromkeys(message for _, message in wakes))
-
-
-def _likeliest(messages: list[Sent], fields: dict[str, Any]) -> Sent | None:
-    """Return the first message that has most in common with a row. A heartbeat comes last: it seldom causes any."""
-    if len(messages) <= 1:
-        return next(iter(messages), None)
-    values = values_of(fields)
-    likeliest = max(messages, key=lambda message: (not message.is_periodic, len(values & message.values)))
-    is_blind_guess = len(messages) >= MAX_PER_SYNC and not values & likeliest.values
-    return None if is_blind_guess else likeliest
-
-
-def _is_likelier_a_retry(equal: Sent, row: MessageRow, causes: list[Action]) -> bool:
-    """Return whether a row repeats a lost message, although another operation has just woken its node.
-
-    On a busy node, every timer fires while something arrives. What caused the lost message then fits the row better.
-    """
-    if not equal.lost_because or equal.thread is None or equal.row.dest != row.dest:
-        return False
-    values = values_of(equal.fields)
-
-    def fit(actions: list[Action]) -> int:
-        return max((len(values & each.values) for each in actions if isinstance(each, Sent)), default=0)
-
-    return all(cause.thread != equal.thread for cause in causes) and fit(equal.causes) > fit(causes)
-
-
-def _unanswered(earlier: Sent) -> list[Action]:
-    """Return the copies of a message that a retry repeats. Without a loss, equal background rows are only periodic."""
-    copies = [each for each in earlier.round if each.row.process == earlier.row.process and not each.answer]
-    return [each for each in copies if each.lost_because or each.thread is not None]
-
-
-def values_of(fields: dict[str, Any]) -> set[tuple[str, object]]:
-    """Return the numbers and texts at any depth. Each comes with its field, and without, as another may rename it."""
-    values: set[tuple[str, object]] = set()
-    items = [item for item in fields.items() if item[0] not in ADDRESS_FIELDS]
-    for position, (key, value) in enumerate(items):  # The list grows.
-        if position == MAX_COMPARED_VALUES:
-            break
-        if isinstance(value, dict):
-            items += value.items()
-            values |= {("", name) for name in value}
-        elif isinstance(value, list):
-            items += [(key, item) for item in value[:MAX_COMPARED_VALUES]]
-        elif not isinstance(value, bool | None):
-            values |= {(key, value), ("", value)}
-    return values
+    def _trace_ballots(self, answer: Sent, request: Sent) -> None:
+        """Remember the ballots of a request, and link an answer to the earlier requests whose ballots it names."""
+        node, asked = answer.row.process, _ballots(request.fields)
+        for ballot in asked:
+            if ballot[1] == request.row.process and not request.is_periodic:
+                self._bearers[node, ballot].setdefault(request.row.type, request)
+        for ballot in sorted(_ballots(answer.fields) - asked):
+            for source in self._bearers[node, ballot].values():
+                answer.sources.append(source)
+                answer.causes += source.round  # With its copies: one to the node itself has no arrow.
 
 
 def _content(node: str, fields: dict[str, Any]) -> tuple[str, str]:
@@ -416,14 +305,6 @@ def _ballots(fields: dict[str, Any]) -> set[Ballot]:
     inner = (item for value in fields.values() if isinstance(value, dict) for item in value.values())
     pairs = (value for value in (*fields.values(), *inner) if isinstance(value, list) and len(value) == 2)
     return {(number, node) for number, node in pairs if isinstance(number, int) and isinstance(node, str)}
-
-
-def _work_id(fields: dict[str, Any]) -> str:
-    """Return the ID of the transaction or task in a message or an event, or in its first objects, or else ""."""
-    inner = (value[0] if isinstance(value, list) and value else value for value in fields.values())
-    tables = [table for table in (fields, *inner) if isinstance(table, dict)]
-    ids = (str(table[key]) for table in tables for key in WORK_ID_FIELDS if isinstance(table.get(key), str | int))
-    return next(ids, "").partition("/")[0]  # "g/back" is the compensation of "g".
 
 
 def _mark_periodic(messages: list[Sent], election_types: tuple[str, ...]) -> None:

@@ -14,8 +14,8 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.records import EventRow, FaultRow
 from chaosctl.node.messages import error_name
 from chaosctl.reports.fault_text import DATA_LOSS_BY_DISK_MODE
-from chaosctl.reports.sequence.scene import MAX_TRIGGER_NS
 from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_MS
 
 # The bounds of one value: its length, and the items and nesting of its lists and objects.
 MAX_VALUE_CHARS = 28
@@ -24,6 +24,9 @@ MAX_DEPTH = 3
 
 MAX_DEFAULT_FIELDS = 2
 """Fields that are shown of a message or an event without a caption."""
+
+MAX_TRIGGER_NS = 5 * NS_PER_MS
+"""An event so close to the start of a fault has triggered it, or is the reaction to it."""
 
 UNINFORMATIVE_FIELDS = frozenset({"type", "src", "msg_id", "in_reply_to", "client", "client_msg_id", "gid"})
 

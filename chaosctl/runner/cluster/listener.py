@@ -12,8 +12,10 @@ from chaosctl.analysis.history.event_types.runner import MalformedLine, NodeProb
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
+from chaosctl.node.messages import RUNNER
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.cluster.router import Envelope
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.workloads.script import Script
@@ -28,6 +30,7 @@ class EventReport(msgspec.Struct, tag_field="type", tag="event"):
     event: str = ""
     role: str = ""
     id: str = ""
+    durable: bool = False
     fields: dict[str, Any] = {}
 
 
@@ -93,50 +96,42 @@ class NodeListener:
         self._schedule.saw_labelled(message)
         self._script.saw_labelled(message)
 
-    def saw_report(self, node: str, body: msgspec.Raw) -> None:
+    def saw_report(self, node: str, envelope: Envelope) -> None:
         if self._journal.is_history_closed:
             return
         try:
-            report = _decode_report(body)
+            report = _decode_report(envelope.body)
         except msgspec.MsgspecError:
-            excerpt = bytes(body)[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
+            excerpt = bytes(envelope.body)[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
             self._journal.event(MalformedLine, node=node, line=excerpt)
             return
         match report:
             case EventReport():
-                self._on_event(node, report)
+                self._on_event(node, report, envelope)
             case SyncReport():
                 self._journal.event(Synced, node=node, writes=report.writes, duration_ns=report.duration_ns)
                 began_ns = self._journal.now_ns() - (report.duration_ns or 0)
                 if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
                     self._lateness.saw_sync(node, report.late_ns)
             case PointReport():
-                self._on_point(node, report)
+                self._on_point(node, report, envelope)
             case ProblemReport():
                 self._journal.event(NodeProblem, node=node, why=report.what)
             case StepReport(step=step):
                 self._members.by_name[node].finished_steps.add(step)
 
-    def _on_event(self, node: str, report: EventReport) -> None:
-        event = EventRow(
-            time=self._journal.now_ns(),
-            node=node,
-            event=report.event,
-            role=report.role,
-            incarnation=_incarnation_of(report.id),
-            id=report.id,
-            fields=report.fields,
-        )
-        self._journal.record(event)
+    def _on_event(self, node: str, report: EventReport, envelope: Envelope) -> None:
+        event = self._record(node, report, envelope)
         self._members.saw_event(event)
         self._schedule.saw_event(event)
         if self._script.waiting:  # Rarely true, and this is a hot path.
             self._script.saw_event(event)
 
-    def _on_point(self, node: str, report: PointReport) -> None:
+    def _on_point(self, node: str, report: PointReport, envelope: Envelope) -> None:
         point = report.point
         nth = report.nth
-        self._journal.event(PointReached, node=node, point=point, nth=nth, unsynced=report.unsynced)
+        fields = {"point": point, "nth": nth} | ({"unsynced": report.unsynced} if report.unsynced else {})
+        self._record(node, EventReport(PointReached.event_name(), RUNNER, fields=fields), envelope)
         member = self._members.by_name[node]
         member.points_seen[point] = nth
 
@@ -150,6 +145,22 @@ class NodeListener:
         self._schedule.saw_point(node, point, nth)
         if report.action == "crash":
             self._members.kill(node)
+
+    def _record(self, node: str, report: EventReport, envelope: Envelope) -> EventRow:
+        event = EventRow(
+            time=self._journal.now_ns(),
+            node=node,
+            event=report.event,
+            role=report.role,
+            incarnation=_incarnation_of(report.id),
+            id=report.id,
+            cause=envelope.cause,
+            timer=envelope.timer,
+            durable=report.durable,
+            fields=report.fields,
+        )
+        self._journal.record(event)
+        return event
 
 
 def _incarnation_of(event_id: str) -> int:

@@ -39,6 +39,7 @@ from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Delivery, Network
+from chaosctl.node.causes import CAUSE_KEY
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.cluster.maelstrom_services import Service
 from chaosctl.runner.cluster.members import INIT_CLIENT, Members
@@ -75,6 +76,9 @@ class Envelope(msgspec.Struct, gc=False):
     body: msgspec.Raw
     service_ns: int | None = None
     """In the answer of an adapter: how long it waited for its service."""
+    cause: int = 0
+    timer: int = 0
+    """See node/causes.py."""
 
 
 class Header(msgspec.Struct, gc=False):
@@ -96,7 +100,7 @@ class Listener(Protocol):
     def saw_labelled(self, message: LabelledMessage) -> None:
         """Called in place of `saw_message` if messages have labels."""
 
-    def saw_report(self, node: str, body: msgspec.Raw) -> None:
+    def saw_report(self, node: str, envelope: Envelope) -> None:
         """Called with each message to the runner."""
 
 
@@ -130,6 +134,7 @@ class Router:
         self._journal = journal
         self._maelstrom_services = maelstrom_services
         self._distrusts_lines = members.program.is_external
+        self._records_causes = not members.program.is_external
         self.nodes = members.by_name
         self._logs_messages = journal.recorder.messages_wanted
         self._held_lines: dict[int, bytes] = {}  # Lines that a fault holds back, by message id.
@@ -156,7 +161,7 @@ class Router:
             self._report_bad_line(node, MalformedLine, line, str(error))
             return
         if envelope.dest == RUNNER:
-            self._listener.saw_report(node, envelope.body)
+            self._listener.saw_report(node, envelope)
             return
         try:
             header = decode_header(envelope.body)
@@ -217,7 +222,13 @@ class Router:
         """Log a message, show it to the listener, and let the network decide what becomes of it."""
         self._journal.message_count += 1
         now_ns = self.runtime.now_ns()
-        message = MessageInTransit(self._journal.message_count, sender, envelope.dest, header.type, len(line))
+        size = len(line)
+        if self._records_causes:
+            # The message's ID replaces its cause. Neither belongs to the protocol, so neither takes bandwidth.
+            if envelope.cause or envelope.timer:
+                size = line.rindex(CAUSE_KEY) + 1
+            line = b'%b,"id":%d}' % (line[: size - 1], self._journal.message_count)
+        message = MessageInTransit(self._journal.message_count, sender, envelope.dest, header.type, size)
         if self._logs_messages:
             self._log_sent(message, envelope, header, now_ns)
         if header.type in self._listener.wanted_types:
@@ -330,6 +341,8 @@ class Router:
             type=header.type,
             msg_id=header.msg_id,
             in_reply_to=header.in_reply_to,
+            cause=envelope.cause,
+            timer=envelope.timer,
             body=envelope.body,
         )
         self._journal.message(row)

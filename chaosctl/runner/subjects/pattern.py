@@ -156,6 +156,7 @@ class PatternSubject(Subject):
         roles = tuple(pattern.role_classes(self.experiment.system.broken).values())
         members = self.placement[pattern.quorum_role] if pattern.quorum_role else self.nodes
         election_quorum, quorum = options.quorums(pattern.quorum(len(members))) if pattern.quorum else (None, None)
+        events = vocabulary.classes_by_name(roles, Event)
         return replace(
             info,
             pattern=self._name,
@@ -166,6 +167,10 @@ class PatternSubject(Subject):
             election_messages=pattern.election_messages,
             message_captions=vocabulary.captions(roles, Message),
             event_captions=vocabulary.captions(roles, Event),
+            event_cells={name: dict(event.cells) for name, event in events.items() if event.cells},
+            milestones=tuple(name for name, event in events.items() if event.is_milestone),
+            work_fields=pattern.work_fields,
+            records_causes=True,
             periodic_messages=vocabulary.periodic_types(roles),
             states=dict(pattern.states),
             lingers=options.minority_serving_s(),

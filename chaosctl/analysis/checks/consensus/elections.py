@@ -22,7 +22,7 @@ violation, because more time could still bring a leader. `verdict.liveness` then
 from collections import defaultdict
 from itertools import pairwise, zip_longest
 
-from chaosctl.analysis.checks.check import final_window_ns, hosts_of
+from chaosctl.analysis.checks.check import final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, Reported
 from chaosctl.analysis.history.downtimes import nodes_down_at
@@ -105,7 +105,7 @@ class QuorumBacked:
         # Collect all votes first: the runner may read a vote after the victory that it caused.
         votes: defaultdict[tuple[int, str], dict[str, Voted]] = defaultdict(dict)  # By term and candidate, then voter.
         for vote in events_of(recording, Voted, Granted):
-            if vote.node in hosts_of(recording, vote.role):
+            if vote.node in recording.info.hosts_of(vote.role):
                 votes[vote.term, vote.candidate].setdefault(vote.node, vote)
 
         leaders = events_of(recording, BecameLeader, LeaseRenewed)
@@ -162,7 +162,7 @@ class LeaderAgreed:
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info
         # The members are all nodes with a role that names leaders, including nodes that have never named one.
-        members = {node for event in events_of(recording, LeaderSeen) for node in hosts_of(recording, event.role)}
+        members = {node for event in events_of(recording, LeaderSeen) for node in recording.info.hosts_of(event.role)}
         window_start_ns = info.end_ns - final_window_ns(recording)
         # A view says whom each member names as leader. It lasts until the following view.
         views = [view for view in view_changes(recording) if view.time_ns <= info.end_ns]

@@ -30,7 +30,6 @@ from typing import NamedTuple, Self
 
 import msgspec
 
-from chaosctl.analysis.checks.check import hosts_of
 from chaosctl.analysis.checks.evidence import (
     client_name,
     event_evidence,
@@ -40,6 +39,7 @@ from chaosctl.analysis.checks.evidence import (
 )
 from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, MessageLog, Reported, Sent
 from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.choices import SINGLE_DECREE_WORKLOAD, Tally, choosing_quorums
 from chaosctl.analysis.history.event_types.consensus import (
     Accepted,
     Ballot,
@@ -55,9 +55,6 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow, Operation
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
-
-SINGLE_DECREE_WORKLOAD = "consensus"
-"""The workload with only one slot. Every answer in it is the chosen value, or null if the node knows none."""
 
 
 class PromiseKept:
@@ -162,7 +159,7 @@ class LearnedIsChosen:
     def judge(self, recording: Recording) -> CheckResult:
         quorum = recording.info.quorum
         assert quorum is not None, "guaranteed by `needs`"
-        tally = _Tally(recording)
+        tally = Tally(recording)
         learned_count = 0
         # An acceptor emits its event before it sends the message that tells the learner. So when we reach a `Learned`,
         # the tally has every acceptance that the learner can know of. `ChosenSeen`, a proposer's form of learning, is
@@ -296,7 +293,7 @@ def _proposals_in_messages(recording: Recording) -> Iterator[_Proposal]:
     We read the message log and not the proposer's events, because a faulty proposer may ignore a promise. The log has
     one row when a message is sent and another when it is delivered. Only the first has the body.
     """
-    acceptors = hosts_of(recording, "acceptor")
+    acceptors = recording.info.hosts_of("acceptor")
     in_transit: dict[int, _Promise] = {}  # By the ID in the message log.
     delivered: defaultdict[_Attempt, list[_Promise]] = defaultdict(list)
     seen: set[tuple[_Attempt, bytes]] = set()  # A proposer sends each `accept` to all acceptors, and may repeat it.
@@ -329,37 +326,6 @@ class _Choice(NamedTuple):
     sources: Sequence[_Source]
 
 
-class _Tally:
-    """Collects acceptances by slot, value and ballot. An acceptor that repeats itself counts once."""
-
-    def __init__(self, recording: Recording) -> None:
-        self._recording = recording
-        self._accepted: defaultdict[tuple[int, bytes], dict[Ballot, dict[str, Accepted]]] = defaultdict(dict)
-        """By slot and the JSON of the value, then by ballot, then by acceptor."""
-
-    def add(self, event: Accepted) -> None:
-        """Count an acceptance, unless the experiment did not make its node an acceptor."""
-        if event.node in hosts_of(self._recording, event.role):
-            ballots = self._accepted[event.slot, json_key(event.value)]
-            by_acceptor = ballots.setdefault(event.ballot, {})
-            by_acceptor.setdefault(event.node, event)
-
-    def ballots_for(self, slot: int, value: object) -> list[list[Accepted]]:
-        """Return the acceptances of a value, one list per ballot, lowest ballot first."""
-        ballots = self._accepted[slot, json_key(value)]
-        return [list(ballots[ballot].values()) for ballot in sorted(ballots)]
-
-    def quorums(self, size: int) -> list[list[Accepted]]:
-        """Return the first `size` acceptances of each proposal that has that many, lowest ballot first."""
-        quorums = []
-        for ballots in self._accepted.values():
-            for by_acceptor in ballots.values():
-                acceptances = list(by_acceptor.values())
-                if len(acceptances) >= size:
-                    quorums.append(acceptances[:size])
-        return sorted(quorums, key=lambda quorum: quorum[0].ballot)
-
-
 def _choices_of(recording: Recording) -> Iterator[_Choice]:
     """Yield every sign that a value is chosen: from learners, from clients, and from the acceptors' own events."""
     for learned in events_of(recording, Learned, ChosenSeen):
@@ -370,12 +336,8 @@ def _choices_of(recording: Recording) -> Iterator[_Choice]:
             if call.result is not None:
                 yield _Choice(slot=0, value=call.result, sources=[call.last])
 
-    if recording.info.quorum is not None:
-        tally = _Tally(recording)
-        for accepted in events_of(recording, Accepted):
-            tally.add(accepted)
-        for quorum in tally.quorums(recording.info.quorum):
-            yield _Choice(quorum[0].slot, quorum[0].value, quorum)
+    for quorum in choosing_quorums(recording):
+        yield _Choice(quorum[0].slot, quorum[0].value, quorum)
 
 
 def _source_evidence(source: _Source) -> Evidence:

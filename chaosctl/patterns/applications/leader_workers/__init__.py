@@ -44,6 +44,7 @@ LEADER_WORKERS = Pattern(
         "manual-means-manual",
         "recovery-point",
     ),
+    work_fields=("task",),
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",

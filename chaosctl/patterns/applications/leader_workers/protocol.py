@@ -311,6 +311,7 @@ class LeadsEpoch(Event, tag="became_leader"):
     by: Reason
 
     caption = "leads epoch {epoch}"
+    cells = {"epoch": "{epoch}"}
 
 
 class SteppedDown(Event):
@@ -320,6 +321,7 @@ class SteppedDown(Event):
     why: str
 
     caption = "steps down"
+    cells = {"epoch": ""}
 
 
 class Loading(Event):
@@ -328,6 +330,7 @@ class Loading(Event):
     tasks: int
 
     caption = "starts up, loads a checkpoint of {tasks} tasks"
+    is_milestone = True
 
 
 class Promoted(Event):
@@ -335,6 +338,9 @@ class Promoted(Event):
 
     epoch: int
     by: Reason
+
+    caption = "has taken over"
+    is_milestone = True
 
 
 class Serving(Event):
@@ -383,6 +389,8 @@ class Obeyed(Event):
 
     epoch: int
     leader: str
+
+    cells = {"epoch": "{epoch}", "follows": "{leader}"}
 
 
 class Started(Event):

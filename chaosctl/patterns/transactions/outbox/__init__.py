@@ -38,6 +38,7 @@ OUTBOX = Pattern(
         "local-conservation",
         "refusals-justified",
     ),
+    work_fields=("gid", "message"),
     options=OutboxOptions,
     database_role="resource-manager",
     grace=2.0,

@@ -170,6 +170,8 @@ class StepRefused(Event, tag="refused"):
     cause: str
 
     caption = "refuses, cause {cause}"
+    is_milestone = True
+    cells = {"own part": "refused"}
 
 
 class Parked(Event):
@@ -182,6 +184,7 @@ class Parked(Event):
     tries: int
 
     caption = "parks the message after {tries} tries"
+    cells = {"message": "parked"}
 
 
 class Reconciled(Event):
@@ -206,6 +209,8 @@ class Repaired(Event):
     kind: DiscrepancyKind
 
     caption = "repairs it"
+    is_milestone = True
+    cells = {"own part": "repaired"}
 
 
 class Damaged(Event):
@@ -215,6 +220,7 @@ class Damaged(Event):
     kind: DiscrepancyKind
 
     caption = "a row is damaged, {kind}"
+    cells = {"own part": "damaged"}
 
 
 # Options.

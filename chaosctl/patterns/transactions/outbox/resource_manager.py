@@ -26,6 +26,7 @@ from chaosctl.patterns.transactions.events import (
     Absorbed,
     AcceptedTransfer,
     Cause,
+    Compensated,
     Decided,
     MessageAcknowledged,
     MessageDone,
@@ -242,6 +243,8 @@ class ResourceManager(Role[OutboxOptions]):
             if len(message.steps) > 1:
                 await self.enqueue(transaction, message.for_next_step())
             accounts.record_effects(self, message.delivery_name(), effects)
+            if not message.undo:
+                self.emit(Compensated(gid=message.gid), durable=True)
 
     async def is_received(self, transaction: Transaction, message: OutboxMessage) -> bool:
         """Return whether the message came before. The transaction that processes it must ask this.

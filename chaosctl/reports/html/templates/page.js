@@ -200,7 +200,8 @@
 
     async showTime(time, line) {
       this.again = () => this.showTime(time, line);
-      const [log, rows] = await this.readLog(line);
+      const [log, all] = await this.readLog(line);
+      const rows = all.filter((row) => !row.is_outside);
       const exact = rows.findIndex((row) => row.time_ns === time && !isOrdinary(row) && !isFold(row));
       const next = rows.findIndex((row) => (row.until_ns ?? row.time_ns) >= time);
       const at = [exact, next, rows.length].find((position) => position >= 0);
@@ -211,10 +212,11 @@
       this.show(log, [...logFold(rows.slice(0, start), "earlier"), ...shown, ...logFold(rows.slice(end), "later")], title);
     }
 
-    // An operation that the log lacks is known only by its times.
+    // Of an operation in a gap, the log has only the request and the answer.
     async showOperation(operation, times) {
       this.again = () => this.showOperation(operation, times);
       const [log, rows] = await this.readLog();
+      if (rows.some((row) => row.is_outside && row.operation === operation)) rows.sort((a, b) => a.time_ns - b.time_ns);
       // A poll that brings a worker the operation may have been sent long before the request.
       const caused = rows.filter((row) => row.operation === operation);
       const request = caused.find((row) => log.lifelines[(row.senders ?? row.on)[0]].is_client);

@@ -1,0 +1,64 @@
+"""Which values Paxos has chosen. A value is *chosen* once a quorum of acceptors has accepted it under one ballot.
+
+No node knows that moment, so it is derived from the acceptors' events (L. Lamport, "Paxos Made Simple", section 2.2).
+"""
+
+from collections import defaultdict
+
+from chaosctl.analysis.history.event_types.consensus import Accepted, Ballot
+from chaosctl.analysis.history.events import events_of, json_key
+from chaosctl.analysis.history.recording import Recording
+
+SINGLE_DECREE_WORKLOAD = "consensus"
+"""The workload with only one slot. Every answer in it is the chosen value, or null if the node knows none."""
+
+
+def choosing_quorums(recording: Recording) -> list[list[Accepted]]:
+    """Return the acceptances by which each ballot chose its value, lowest ballot first. Raises MalformedEventError."""
+    if recording.info.quorum is None:
+        return []
+    tally = Tally(recording)
+    for accepted in events_of(recording, Accepted):
+        tally.add(accepted)
+    return tally.quorums(recording.info.quorum)
+
+
+def first_choices(recording: Recording) -> list[list[Accepted]]:
+    """Return the first quorum of each value of single-decree Paxos, in order of time. Only a bug gives a second."""
+    if recording.info.workload != SINGLE_DECREE_WORKLOAD:
+        return []
+    by_value: dict[bytes, list[Accepted]] = {}
+    for quorum in sorted(choosing_quorums(recording), key=lambda quorum: quorum[-1].time):
+        by_value.setdefault(json_key(quorum[0].value), quorum)
+    return list(by_value.values())
+
+
+class Tally:
+    """Collects acceptances by slot, value and ballot. An acceptor that repeats itself counts once."""
+
+    def __init__(self, recording: Recording) -> None:
+        self._recording = recording
+        self._accepted: defaultdict[tuple[int, bytes], dict[Ballot, dict[str, Accepted]]] = defaultdict(dict)
+        """By slot and the JSON of the value, then by ballot, then by acceptor."""
+
+    def add(self, event: Accepted) -> None:
+        """Count an acceptance, unless the experiment did not make its node an acceptor."""
+        if event.node in self._recording.info.hosts_of(event.role):
+            ballots = self._accepted[event.slot, json_key(event.value)]
+            by_acceptor = ballots.setdefault(event.ballot, {})
+            by_acceptor.setdefault(event.node, event)
+
+    def ballots_for(self, slot: int, value: object) -> list[list[Accepted]]:
+        """Return the acceptances of a value, one list per ballot, lowest ballot first."""
+        ballots = self._accepted[slot, json_key(value)]
+        return [list(ballots[ballot].values()) for ballot in sorted(ballots)]
+
+    def quorums(self, size: int) -> list[list[Accepted]]:
+        """Return the first `size` acceptances of each proposal that has that many, lowest ballot first."""
+        quorums = []
+        for ballots in self._accepted.values():
+            for by_acceptor in ballots.values():
+                acceptances = list(by_acceptor.values())
+                if len(acceptances) >= size:
+                    quorums.append(acceptances[:size])
+        return sorted(quorums, key=lambda quorum: quorum[0].ballot)
