@@ -94,7 +94,8 @@ async def test_init_is_answered_once_all_roles_have_started(bench):
     await node.start()
     assert not node.sent("init_ok")
     await trio.sleep(START_S + 0.1)
-    assert node.host.lines == [{"src": "n1", "dest": "c0", "body": {"type": "init_ok", "in_reply_to": 1}}]
+    (line,) = node.host.lines
+    assert (line["src"], line["dest"], line["body"]) == ("n1", "c0", {"type": "init_ok", "in_reply_to": 1})
 
 
 async def test_init_is_idempotent(bench):

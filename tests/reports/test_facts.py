@@ -99,6 +99,14 @@ class Files:
             return [(times[0], f"[network] loses {len(times)} messages, the last at {times[-1] / 1e9:.3f} s")]
         return [(time, "[network] loses 1 message") for time in times]
 
+    def milestone_patterns(self):
+        """Yield a time and a regular expression for the first milestone of each kind."""
+        for name in self.info["milestones"]:
+            if rows := [row for row in self.events if row["event"] == name]:
+                count = len({row["id"] for row in rows})
+                start = f"^{rows[0]['node']} {self.info['event_captions'][name].split()[0]}"
+                yield rows[0]["time"], f"{start}.*first of {count} times" if count > 1 else start
+
     def fault_patterns(self):
         """Yield a time and a regular expression for each line that the faults must have."""
         starts = [row for row in self.faults if row["phase"] == "applied"]
@@ -182,7 +190,7 @@ def check_every_line(folder):
     exact = Counter(files.leader_lines() + files.loss_lines())
     assert not exact - Counter(facts)
     lines = list((Counter(facts) - exact).elements())
-    for time, pattern in files.fault_patterns():
+    for time, pattern in [*files.fault_patterns(), *files.milestone_patterns()]:
         matching = [line for line in lines if line.time_ns == time and re.search(pattern, line.text)]
         assert matching, f"no line at {time} has {pattern}"
         lines.remove(matching[0])
@@ -209,6 +217,11 @@ def check_every_line(folder):
         elif match := re.fullmatch("(.+) (exits on its own|starts again)", text):
             event = "exited" if "exits" in text else "started"
             assert (time, match[1], event) in [(row["time"], row["node"], row["event"]) for row in files.events]
+        elif match := re.fullmatch(r"ballot (\d+)\.(\S+) chooses value (.+) \(accepted by (.+)\)", text):
+            ballot = {"ballot": [int(match[1]), match[2]], "value": int(match[3]), "slot": 0}
+            rows = [row for row in files.events if row["event"] == "accepted" and row["fields"] == ballot]
+            assert set(match[4].split(", ")) <= {row["node"] for row in rows if row["time"] <= time}
+            assert len({row["node"] for row in rows if row["time"] < time}) < files.info["quorum"]
         elif match := re.match(r"clients make (?:at least )?(\d+) writes? that (is|are) later lost", text):
             files.check_lost_writes(time, int(match[1]))
         else:

@@ -12,6 +12,7 @@ from selenium.webdriver.support.wait import WebDriverWait
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from chaosctl.node.event import LOG_ENTRY
 from chaosctl.reports.html import log
 from chaosctl.reports.sequence.diagram import Diagram
 from tests.analysis.metrics.run_builder import RunBuilder
@@ -99,13 +100,16 @@ def test_click_on_an_operation_of_the_first_diagram_draws_it_alone(open_page, si
 
 
 def test_crash_keeps_only_the_disk_and_a_new_entry_replaces_the_end_of_a_log(open_page, store):
-    builder = RunBuilder(pattern="raft").call(1, 1).event(2, "n1", "voted", term=1, candidate="n2")
+    cells = {"voted": {"term": "{term}"}, "appended": {"log": LOG_ENTRY}, "committed": {"commit": "{index}"}}
+    builder = RunBuilder(pattern="raft", event_cells=cells).call(1, 1).event(2, "n1", "voted", term=1, candidate="n2")
     for index in (1, 2, 3):
         builder.event(2 + index, "n1", "appended", index=index, term=1, before=1)
     builder.event(6, "n1", "committed", index=1).call(7, 1)
     builder.fault(10, 20, targets=["n1"]).event(10, "n1", "killed", role="runner")
     builder.event(30, "n1", "appended", index=2, term=4, before=1).call(40, 1)
     builder.fault(50, 60, targets=["n1"]).event(60, "n1", "started", role="runner", wiped=True)
+    for row in builder.recording.events:
+        row.durable = row.event != "committed"
     browser = open_page(store(builder))
     draw(browser, "[data-time]")
     seen = [
@@ -156,7 +160,8 @@ def test_beyond_its_bound_a_page_names_a_command_that_shows_the_rest(open_page, 
     assert len(drawn) <= 20
     assert before | drawn | after == set(range(200))
 
-    assert draw(browser, "#operations [data-operation^='398 ']") == []
+    request, _answer = draw(browser, "#operations [data-operation^='398 ']")
+    assert request == "write 199"
     assert list(map(written_in, texts(browser, ".fold"))) == [{199}]
 
 

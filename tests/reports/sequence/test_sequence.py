@@ -74,6 +74,7 @@ FIGURES = {
     "message-transaction/no-check": ["n2>n1 half message", "n2 commits", "n2 crash", "n2 restart", "nothing-left: "],
     "lease/holder-crash": ["n1 crash", "n5>!n1,n2,n3,n4 ask for the lease", "n2,n3,n4>n5 granted", "n5 leads"],
     "raft-election/rejoin-plain": ["The partition heals", "n1>n2 .*term 4", "n2 steps down"],
+    "outbox/refusals": ["n.>n. deliver", "n. refuses", "n.>n. deliver", "n. has compensated"],
     "outbox/lossy": [r"n.>!n. (\w+)"],
     "tcc/manager-crash": ["n1>n. try", "n1 decides to commit", "n1 crash", "n1 restart", "n1>n. confirm", "n. commits"],
     "transactions/tcc": ["n1>n. try", "n1 decides to commit", "n1 crash", "n1 restart", "n1>n. confirm"],
@@ -207,7 +208,7 @@ def test_captions_name_fields_as_the_logs_do():
         each = classes.pop()
         classes += each.__subclasses__()
         if each.__module__.startswith("chaosctl.patterns."):
-            named = set(re.findall(r"{(\w+)", each.caption))
+            named = set(re.findall(r"{(\w+)", " ".join([each.caption, *getattr(each, "cells", {}).values()])))
             unknown_fields |= {f"{each.__name__}.{field}" for field in named - set(each.__struct_encode_fields__)}
     assert not unknown_fields
 
