@@ -29,11 +29,12 @@ class SavedBaseline:
     name: str
     experiment: Experiment
     measurements: Baseline
+    overrides: Sequence[str]
 
     def compare(self, results: Path) -> BaselineComparison:
-        """Repeat the baseline's simulations and return the differences. Suggested commands will use `results`."""
+        """Simulate the baseline's seeds and return the differences. Suggested commands will use `results`."""
         comparison = compare_with(self.measurements, self.experiment, self.name, core_count())
-        return replace(comparison, results=str(results))
+        return replace(comparison, results=str(results), overrides=list(self.overrides))
 
 
 def save_baselines(names: Sequence[str]) -> None:
@@ -53,6 +54,6 @@ def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> list[Saved
     def read(name: str) -> SavedBaseline:
         file = find_experiment(name)
         experiment = load_plan(file, seed=0, overrides=overrides, simulate=True).experiment
-        return SavedBaseline(name, experiment, baseline.read(baseline.path_of(file), experiment.code_folder))
+        return SavedBaseline(name, experiment, baseline.read(baseline.path_of(file), experiment.code_folder), overrides)
 
     return resolve_all(read, names)

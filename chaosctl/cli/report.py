@@ -161,13 +161,13 @@ def _print_transcripts(folders: list[Path], start: str | None, end: str | None) 
 def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
     """Print a run for the terminal, together with its comparison with the baseline, if it has one.
 
-    If the run is worse than the baseline, the comparison comes first. If that is the run's only problem, we leave out
-    the report, unless `show_all` is set. If the run is not worse, the comparison comes last.
+    A comparison that did not pass comes first. If that is the run's only problem, we leave out the report, unless
+    `show_all` is set. One that passed comes last.
     """
     from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
 
-    if run.baseline is not None and run.is_worse:
-        print_comparison(run.baseline, quiet=quiet)
+    if run.unmet_baseline:
+        print_comparison(run.unmet_baseline, quiet=quiet)
         if run.verdict is not None and run.verdict.as_expected and not show_all:
             return
     console = full.standard_console()
@@ -175,7 +175,7 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
         full.render_headline(run, console)
     else:
         full.render(run, console, show_all=show_all)
-    if run.baseline is not None and not run.is_worse:
+    if run.baseline is not None and not run.unmet_baseline:
         print_comparison(run.baseline, quiet=quiet)
 
 

@@ -15,8 +15,7 @@ import typer
 
 from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
-from chaosctl.analysis.history.files.search_documents import BaselineComparison
-from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.files.stored_run import read_results, read_run
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import file_for_github, in_github, report_to_github, stdout_symbols
 from chaosctl.cli.progress import showing_progress
@@ -91,12 +90,11 @@ def run(
             command.add(result.folder)
             codes.append(result.exit_code)
 
-            comparison = None
             if baseline and not result.interrupted:
-                comparison = baselines[name].compare(results)
-                write_json(result.folder / BASELINE_FILE, comparison)
-                codes.append(ExitCode.REGRESSED if comparison.worse else ExitCode.PASSED)
-            printer.show(name, result.folder, comparison)
+                codes.append(_show_with_baseline(result.folder, baselines[name], results, printer))
+            else:
+                printer.show(result.folder)
+            printer.finish(name, result.folder)
             if result.interrupted:
                 break
     printer.summarize(experiments)
@@ -128,16 +126,18 @@ class _RunPrinter:
     """One per experiment that has ended, in order. Only used if `has_summary` is set."""
 
     @showing_progress()
-    def show(self, name: str, folder: Path, comparison: BaselineComparison | None) -> None:
+    def show(self, folder: Path) -> None:
         if self.as_json or self.quiet or self.show_all:
             print_run(folder, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
         else:
             screen.render(read_run(folder), full.standard_console())
+
+    @showing_progress()
+    def finish(self, name: str, folder: Path) -> None:
+        """Note a run for the summaries, once its folder has all results."""
         if self.has_summary:
             self.summaries.append(screen.ExperimentSummary.of(read_run(folder), stdout_symbols()))
             typer.echo()
-        if comparison is not None and self.as_json:  # The text report already includes it.
-            print_comparison(comparison, as_json=True)
         if in_github():
             _report_to_github(folder, name)
 
@@ -151,6 +151,28 @@ class _RunPrinter:
         skipped_names = names[len(self.summaries) :]
         skipped = [screen.ExperimentSummary.without_run(name, "not started") for name in skipped_names]
         screen.render_summary([*self.summaries, *skipped], full.standard_console())
+
+
+def _show_with_baseline(folder: Path, saved: "SavedBaseline", results: Path, printer: _RunPrinter) -> ExitCode:
+    """Show a run and its comparison with the baseline, and return the exit code of the comparison.
+
+    The comparison may take minutes, so a run with an unexpected verdict does not wait for it.
+    """
+    verdict, _metrics = read_results(folder)
+    is_expected = verdict is not None and verdict.as_expected
+    if not is_expected:
+        printer.show(folder)
+        if verdict is None or any(check.result == "fail" for check in verdict.checks.values()):
+            typer.echo(f"{saved.name} was not compared with its baseline, because the run has failed.", err=True)
+            return ExitCode.UNKNOWN
+
+    comparison = saved.compare(results)
+    write_json(folder / BASELINE_FILE, comparison)
+    if is_expected:
+        printer.show(folder)  # As text, this includes the comparison.
+    if printer.as_json or not is_expected:
+        print_comparison(comparison, as_json=printer.as_json, quiet=printer.quiet)
+    return comparison.exit_code
 
 
 def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str, "SavedBaseline"]:

@@ -74,10 +74,10 @@ def sweep(
     worker_count = workers or core_count()
 
     comparisons = [saved.compare(results) for saved in baselines]
-    regressions = [comparison for comparison in comparisons if comparison.worse]
-    for regression in regressions:  # A sweep can take long, so a reader sees these at once.
-        _report_regression(regression, as_json=as_json)
-    codes = [ExitCode.REGRESSED] if regressions else []
+    for comparison in comparisons:  # A sweep can take long, so a reader sees these at once.
+        if comparison.verdict != "pass":
+            _report_unmet_baseline(comparison, as_json=as_json)
+    codes = [comparison.exit_code for comparison in comparisons]
 
     for plan in plans:
         is_simulated = plan.subject.default_runtime == "simulation"
@@ -96,13 +96,13 @@ def sweep(
             raise typer.Exit(ExitCode.worst(codes))
 
     for comparison in comparisons:
-        if as_json or not comparison.worse:  # The text of a regression is already printed.
+        if as_json or comparison.verdict == "pass":  # The text of the others is already printed.
             print_comparison(comparison, as_json=as_json)
     raise typer.Exit(ExitCode.worst(codes))
 
 
-def _report_regression(comparison: BaselineComparison, *, as_json: bool) -> None:
-    """Show a result that is worse than its baseline: as text, and in a GitHub workflow as an annotation."""
+def _report_unmet_baseline(comparison: BaselineComparison, *, as_json: bool) -> None:
+    """Show a comparison that did not pass: as text, and in a GitHub workflow as an annotation."""
     if not as_json:
         print_comparison(comparison)
         typer.echo()

@@ -9,8 +9,7 @@
       "metrics": {"availability/faults": [0.91, 0.88, ...], ...}
     }
 
-The file includes its experiment, and comparisons run that copy. An edit of NAME.toml therefore never looks like a
-change in the code. `baseline_changes.py` makes the comparison.
+The file includes its experiment, so that `baseline_changes.py` can tell what the user has edited since.
 """
 
 import json
@@ -82,15 +81,14 @@ def create(experiment: Experiment, workers: int) -> Baseline:
     An experiment normally records the folder and a digest of the user's Python files. The saved copy leaves both out,
     because a baseline exists to be run again after those files have changed.
     """
-    # `highlight` is for reports, but it also makes a run measure the user's own metrics. Only those stay in it.
-    experiment = experiment.model_copy(update={"description": "", "highlight": experiment.own_metrics, "seed": None})
-    experiment.code.activate()
-    results = simulate_seeds(dump(experiment), SEEDS, workers)
-    return from_results(dump(experiment.with_code(UserCode())), results)
+    results = simulate_seeds(experiment, SEEDS, workers)
+    return from_results(dump(_as_measured(experiment).with_code(UserCode())), results)
 
 
-def simulate_seeds(experiment_toml: str, seeds: range, workers: int) -> list[SeedResult | JobFailure]:
+def simulate_seeds(experiment: Experiment, seeds: range, workers: int) -> list[SeedResult | JobFailure]:
     """Return the result of each seed, in order."""
+    experiment.code.activate()
+    experiment_toml = dump(_as_measured(experiment))
     jobs = [SeedJob(experiment_toml, seed) for seed in seeds]
     results = dict(Pool(run_seed, workers=workers).run(jobs))
     return [results[job] for job in jobs]
@@ -108,6 +106,11 @@ def from_results(experiment_toml: str, results: Sequence[SeedResult | JobFailure
                 by_seed[position] = _round_for_storage(value)
     verdicts = [_seed_verdict(result) for result in results]
     return Baseline(format=FORMAT_VERSION, experiment=experiment_toml, seeds=verdicts, metrics=metrics)
+
+
+def _as_measured(experiment: Experiment) -> Experiment:
+    # `highlight` is for reports, but it also makes a run measure the user's own metrics. Only those stay in it.
+    return experiment.model_copy(update={"description": "", "highlight": experiment.own_metrics, "seed": None})
 
 
 def _seed_verdict(result: SeedResult | JobFailure) -> SeedVerdict:
@@ -163,18 +166,16 @@ def read(path: Path, code_folder: str | None = None) -> Baseline:
     `code_folder` is where the user's Python files are now, by default beside the baseline.
     """
     baseline = _decode(path)
+    if {len(baseline.seeds), *map(len, baseline.metrics.values())} != {len(SEEDS)}:
+        raise BadInput(f"{path}: this baseline does not have {len(SEEDS)} seeds. Save a new one.")
     folder = code_folder or str(path.parent.resolve())
     text = f"code_folder = {toml_text(folder)}\n{baseline.experiment}"
     try:
-        experiment = plan_of(SeedJob(text, seed=0)).experiment
+        plan_of(SeedJob(text, seed=0))
     except BadInput as error:
         first = error.diagnostics[0]
         raise BadInput(f"{path}: its experiment no longer works: {first.path}: {first.what} Save a new one.") from error
-
-    # Someone may have removed a metric since the baseline was saved.
-    known = {*METRICS, *experiment.own_metrics}
-    metrics = {name: values for name, values in baseline.metrics.items() if MetricKey.parse(name).metric in known}
-    return replace(baseline, experiment=text, metrics=metrics)
+    return replace(baseline, experiment=text)
 
 
 def _decode(path: Path) -> Baseline:

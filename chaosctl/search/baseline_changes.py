@@ -1,7 +1,9 @@
-"""`run --baseline`: run the experiment of a saved baseline with the current code, and decide what has got worse.
+"""`run --baseline`: run an experiment as it is now with the seeds of its baseline, and decide what has got worse.
 
-That takes two steps. The *screening* runs only 5 of the 20 seeds, which is enough when nothing has changed. If anything
-looks worse, the other 15 run too. If the user has edited the experiment, the report names the keys that we ignored.
+The code, `[system]` and `[expect]` may have changed. All other keys are the *conditions* of the runs, such as faults,
+network and workload. Under other conditions the numbers say nothing about the system, so the result is unknown.
+
+The *screening* runs only 5 of the 20 seeds, which is enough when nothing has changed. Otherwise the other 15 run too.
 
 Equal seeds do not guarantee equal runs: code that draws one more random number shifts all later draws. So a difference
 may be chance, and counts only if it is statistically significant. `alpha` is the level of those tests.
@@ -15,17 +17,21 @@ A metric can get worse in three ways:
 
 import math
 from collections.abc import Iterator
+from itertools import zip_longest
 from statistics import median
 from typing import Any
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.measurements import MetricKey
-from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison
+from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit
+from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.positions import KeyPath, path_text
+from chaosctl.experiment.values import TomlTable, duration_text, toml_text
+from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.search.baseline import SEEDS, Baseline, SeedVerdict, from_results, simulate_seeds
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, plan_of
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
@@ -35,6 +41,8 @@ SCREENING_SEEDS = range(5)
 
 IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder")
 """Keys of an experiment that do not affect a baseline's runs."""
+
+COMPARABLE_KEYS = ("system", "expect")
 
 DEFAULT_TOLERANCE = 0.05
 """How much worse a median may get. This is absolute for shares, and otherwise relative to the baseline.
@@ -46,89 +54,103 @@ EPSILON = 1e-9
 """Keeps a rounding error from pushing a change beyond the tolerance."""
 
 
-def compare_with(before: Baseline, current_experiment: Experiment, file: str, workers: int) -> BaselineComparison:
-    """Run a baseline's experiment with the current code, and report the changes.
+def compare_with(before: Baseline, experiment: Experiment, file: str, workers: int) -> BaselineComparison:
+    """Run an experiment with the seeds of its baseline, and report the changes. `file` is what the user called it."""
+    saved_plan = plan_of(SeedJob(before.experiment, seed=0))
+    experiment.code.activate()
+    edits = list(_edits(saved_plan, make_plan(experiment, seed=0)))
+    comparison = BaselineComparison(experiment=experiment.name, file=file, worse=0, changes=[], edits=edits)
+    if not all(edit.is_comparable for edit in edits):
+        return replace(comparison, why_unknown="The baseline was measured under other conditions.")
 
-    `current_experiment` supplies the tolerance. `file` is its name on the command line.
+    removed = {MetricKey.parse(name).metric for name in before.metrics} - {*METRICS, *experiment.own_metrics}
+    kept = {name: values for name, values in before.metrics.items() if MetricKey.parse(name).metric not in removed}
+    if removed:
+        comparison.why_unknown = f"The baseline has metrics that are no longer measured: {', '.join(sorted(removed))}."
+    elif not kept:
+        comparison.why_unknown = "The baseline has no metrics."
+
+    changes = _measure_changes(replace(before, metrics=kept), experiment, workers, is_edited=bool(edits))
+    return replace(comparison, worse=len({change.what for change in changes if change.is_worse}), changes=changes)
+
+
+def _measure_changes(
+    before: Baseline, experiment: Experiment, workers: int, *, is_edited: bool
+) -> list[BaselineChange]:
+    """Run the screening seeds, and the other seeds too if anything has changed."""
+    tolerance = experiment.expect.tolerance
+    results = simulate_seeds(experiment, SCREENING_SEEDS, workers)
+    if is_edited or find_changes(before, from_results("", results), tolerance):
+        results += simulate_seeds(experiment, SEEDS[len(SCREENING_SEEDS) :], workers)
+    return find_changes(before, from_results("", results), tolerance)
+
+
+# What the user has edited.
+
+
+def _edits(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
+    """Yield each key that has another value now.
+
+    A default that follows the system is part of its change: longer timeouts bring a longer grace period. But another
+    kind of workload sends other operations, whoever chose it.
     """
-    saved_experiment = plan_of(SeedJob(before.experiment, seed=0)).experiment
-    changed_keys = _changed_keys(as_written(saved_experiment), as_written(current_experiment), path=())
-    edits = [path for path in changed_keys if path[0] not in IGNORED_KEYS]
-
-    tolerance = current_experiment.expect.tolerance
-    after = _measure_again(before, tolerance, workers)
-    differences = find_changes(before, after, tolerance)
-    # The saved experiment judges its runs by the old `[expect]`. If the user has edited that table, those verdicts are
-    # no longer what the user asks for.
-    if any(path[0] == "expect" for path in edits):
-        differences = [change for change in differences if change.what != "verdict"]
-
-    return BaselineComparison(
-        experiment=current_experiment.name,
-        file=file,
-        worse=len({change.what for change in differences if change.is_worse}),
-        changes=differences,
-        not_compared=[path_text(path) for path in edits],
-    )
+    written = {path for path, _, _ in _changed_values(as_written(before.experiment), as_written(now.experiment))}
+    chosen = written | {("workload", "kind")}
+    for path, old, new in _changed_values(_with_defaults(before), _with_defaults(now)):
+        if path[0] not in IGNORED_KEYS:
+            yield BaselineEdit(
+                key=path_text(path) if path in written else f"the default of {path_text(path)}",
+                before="" if old is None else toml_text(old),
+                now="" if new is None else toml_text(new),
+                is_comparable=path[0] in COMPARABLE_KEYS or path not in chosen,
+            )
 
 
-def _measure_again(before: Baseline, tolerance: float | None, workers: int) -> Baseline:
-    """Run the screening seeds of a baseline, and its other seeds too if anything looks worse."""
-    results = simulate_seeds(before.experiment, SCREENING_SEEDS, workers)
-    differences = find_changes(before, from_results(before.experiment, results), tolerance, require_significance=False)
-    if any(change.is_worse for change in differences):
-        results += simulate_seeds(before.experiment, SEEDS[len(SCREENING_SEEDS) : len(before.seeds)], workers)
-    return from_results(before.experiment, results)
+def _with_defaults(plan: Plan) -> TomlTable:
+    """Return the experiment as TOML data, with its nodes and the defaults that depend on its system."""
+    clients = plan.experiment.workload.client_count(len(plan.subject.serving_nodes))
+    data = as_written(plan.experiment)
+    data["system"]["nodes"] = plan.experiment.system.nodes
+    data["workload"] = data.get("workload", {}) | {"kind": plan.subject.workload_kind, "clients": clients}
+    return data | {"grace": duration_text(plan.grace_s)}
 
 
-def _changed_keys(before: Any, now: Any, path: KeyPath) -> Iterator[KeyPath]:
-    """Yield the path of each key whose value differs between two TOML values."""
-    if path == ("expect", "tolerance"):  # The comparison uses the current tolerance, so this edit does take effect.
-        return
-    if isinstance(before, dict) or isinstance(now, dict):
+def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Any, Any]]:
+    """Yield the path and both values of each key that differs between two TOML values. None is a missing key."""
+    if isinstance(before, dict | None) and isinstance(now, dict | None):
         old, new = before or {}, now or {}
         for key in dict.fromkeys([*old, *new]):
-            yield from _changed_keys(old.get(key), new.get(key), (*path, key))
-    elif isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
-        for number, (old, new) in enumerate(zip(before, now, strict=True)):
-            yield from _changed_keys(old, new, (*path, number))
+            yield from _changed_values(old.get(key), new.get(key), (*path, key))
+    elif isinstance(before, list | None) and isinstance(now, list | None) and (before or now):
+        for number, (old, new) in enumerate(zip_longest(before or [], now or [])):
+            yield from _changed_values(old, new, (*path, number))
     elif before != now:
-        yield path
+        yield path, before, now
 
 
 # Which differences are regressions.
 
 
-def find_changes(
-    before: Baseline, now: Baseline, tolerance: float | None, *, require_significance: bool = True
-) -> list[BaselineChange]:
-    """Compare two baselines over the seeds of `now`. Regressions come first, ordered by size.
-
-    The few screening seeds cannot reach significance, so they are compared without that test.
-    """
+def find_changes(before: Baseline, now: Baseline, tolerance: float | None) -> list[BaselineChange]:
+    """Compare two baselines over the seeds of `now`. Regressions come first, ordered by size."""
     if tolerance is None:
         tolerance = DEFAULT_TOLERANCE
     names = dict.fromkeys([*before.metrics, *now.metrics])
-    if require_significance:
-        verdict_alpha = ALPHA
-        metric_alpha = ALPHA / max(1, len(names))  # Bonferroni: among dozens of metrics, some differ by chance.
-    else:
-        verdict_alpha = metric_alpha = 1.0  # No p-value exceeds 1, so every difference counts.
-
+    metric_alpha = ALPHA / max(1, len(names))  # Bonferroni: among dozens of metrics, some differ by chance.
     metric_changes = [_metric_change(name, before, now, tolerance, metric_alpha) for name in names]
-    changes = [*_verdict_changes(before, now, verdict_alpha), *filter(None, metric_changes)]
+    changes = [*_verdict_changes(before, now), *filter(None, metric_changes)]
     return sorted(changes, key=lambda change: (not change.is_worse, -_relative_size(change)))
 
 
-def _verdict_changes(before: Baseline, now: Baseline, alpha: float) -> Iterator[BaselineChange]:
+def _verdict_changes(before: Baseline, now: Baseline) -> Iterator[BaselineChange]:
     """Yield a change for each seed that has another verdict than before, or that is suspected of a bug."""
     pairs = list(zip(before.seeds, now.seeds, strict=False))  # After a screening, `now` has fewer seeds.
     worse_count = sum(old.as_expected and not new.as_expected for old, new in pairs)
     better_count = sum(new.as_expected and not old.as_expected for old, new in pairs)
-    is_trend_significant = _are_more_worse(worse_count, better_count, alpha)
+    is_trend_significant = _are_more_worse(worse_count, better_count, ALPHA)
 
     for seed, (old, new) in enumerate(pairs):
-        has_changed = old.verdict != new.verdict or old.as_expected != new.as_expected
+        has_changed = (old.verdict, old.as_expected, old.violated) != (new.verdict, new.as_expected, new.violated)
         if has_changed or new.is_suspected:
             is_worse = _is_verdict_worse(old, new, is_trend_significant=is_trend_significant)
             why = f"was {old.verdict}, now {new.verdict}: {new.why.removesuffix('.')}"
@@ -143,10 +165,10 @@ def _is_verdict_worse(old: SeedVerdict, new: SeedVerdict, *, is_trend_significan
     """
     if new.is_suspected:
         return True
-    if new.as_expected or not old.as_expected:
+    if new.as_expected:
         return False
     newly_failed_checks = set(new.violated) - set(old.violated)
-    return bool(newly_failed_checks) or new.verdict == RUN_ERROR_VERDICT or is_trend_significant
+    return bool(newly_failed_checks) or new.verdict == RUN_ERROR_VERDICT or (old.as_expected and is_trend_significant)
 
 
 def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> BaselineChange | None:

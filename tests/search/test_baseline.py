@@ -239,7 +239,7 @@ def test_an_experiment_is_no_worse_than_its_baseline(name):
     assert [change for change in comparison.changes if change.is_worse] == [], (
         f"chaosctl run --simulate --baseline {name}"
     )
-    assert comparison.not_compared == []
+    assert (comparison.edits, comparison.verdict) == ([], "pass")
 
 
 def test_most_patterns_have_a_baseline():
@@ -292,12 +292,16 @@ def assert_stored_run_reports_the_regression(tmp_path, stdout, sentence):
     assert page.index(sentence) < page.index("latency-p50") < page.index("PASS")
 
 
-def test_unknown_metrics_are_ignored(tmp_path):
-    file = EXPERIMENTS["raft/crash"]
-    document = json.loads(path_of(file).read_text())
-    document["metrics"] = {"availability/all": [1.0] * SEED_COUNT, "k-staleness/all/k=1": [1.0] * SEED_COUNT}
-    (tmp_path / "old.json").write_text(json.dumps(document))
-    assert {*read(tmp_path / "old.json").metrics} == {"availability/all"}
+def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
+    assert chaosctl("report", "--save-baseline").exit_code == 0
+    file = tmp_path / "ask.baseline.json"
+    file.write_text(file.read_text().replace("throughput/all", "mine.py/all"))
+
+    result = chaosctl("run", "--simulate", "--seed", "0", "--baseline")
+
+    assert result.exit_code == 4
+    assert "no longer measured: mine.py." in result.stdout
+    assert "only now: throughput." in " ".join(result.stdout.split())
 
 
 def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):
@@ -308,15 +312,47 @@ def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):
     assert len(json.loads(latency.partition(":")[2])) == SEED_COUNT
 
 
-def test_edits_to_the_experiment_are_listed_but_not_run(chaosctl, tmp_path):
+def test_a_changed_system_is_compared_and_named(chaosctl):
     assert chaosctl("report", "--save-baseline").exit_code == 0
-    file = tmp_path / "ask.toml"
-    file.write_text(file.read_text() + '\n[network]\nlatency = { distribution = "constant", mean = "3ms" }\n')
 
-    changed = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", "expect.checks=['agreement']")
+    result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", "system.nodes=5")
 
-    assert changed.exit_code == 0, changed.stdout
-    assert "ask is not worse than its baseline" in changed.stdout
-    keys = "network.latency.distribution, network.latency.mean, expect.checks"
-    assert f"The file has changed since the baseline was saved: {keys}." in " ".join(changed.stdout.split())
-    assert "Verdicts were not compared" in changed.stdout
+    assert result.exit_code == 1
+    assert "messages-per-operation" in result.stdout, "each phase asks five acceptors instead of three"
+    assert "Changed: system.nodes was 3, now 5." in result.stdout
+    assert "--set system.nodes=5" in result.stdout, "the suggested run is the one that was measured"
+
+
+def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
+    assert chaosctl("report", "--save-baseline").exit_code == 0
+    assert chaosctl("sweep", "--seeds", "1", "--workers", "1", "--baseline", "--set", "grace=60ms").exit_code == 4
+    crash = 'faults=[{kind="crash", target="n3", at="10ms", restart_after="10ms"}]'
+    for edit in (crash, "network.latency=2ms", "workload.rate=60", "disk.sync=1ms", "duration=400ms"):
+        result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", edit)
+        assert result.exit_code == 4, edit
+        assert f"Changed: {edit.partition('=')[0]}" in result.stdout
+        assert f"chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
+
+    assert "UNKNOWN: ask cannot be compared" in CliRunner().invoke(app, ["report", "--markdown"]).stdout
+    CliRunner().invoke(app, ["report", "--junit", "--html"])
+    assert 'errors="1"' in (tmp_path / "results/ask/latest/junit.xml").read_text()
+    for page in ("ask/latest/report.html", "index.html"):
+        assert "cannot be compared with its baseline" in (tmp_path / "results" / page).read_text()
+
+
+def test_a_failed_run_is_printed_before_more_seeds_run(chaosctl, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    assert chaosctl("report", "--save-baseline").exit_code == 0
+    monkeypatch.setattr("chaosctl.cli.baselines.compare_with", interrupt)
+    impossible = 'expect.thresholds=[{metric="throughput", min=1000}]'
+
+    result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", impossible)
+
+    assert "FAIL  ask" in result.stdout
+
+
+def test_a_failed_check_is_worse_in_a_seed_that_already_missed_a_threshold():
+    changes = find_changes(make_baseline("fail"), make_baseline("fail", ["linearizable"]), tolerance=None)
+    assert [change.is_worse for change in changes] == [True] * SEED_COUNT

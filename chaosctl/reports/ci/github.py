@@ -26,16 +26,17 @@ def run_annotations(run: StoredRun, file: str, experiment_toml: str) -> Iterator
 
     A threshold is annotated at its own line. Checks are annotated at `[expect]`, or at line 1 without that table.
     """
-    if run.baseline is not None and run.is_worse:
-        yield baseline_annotation(run.baseline, file)
+    if run.unmet_baseline:
+        yield baseline_annotation(run.unmet_baseline, file)
     if run.verdict is not None and not run.verdict.as_expected:
         yield from _unmet_expectations(run, run.verdict, file, experiment_toml)
 
 
 def baseline_annotation(comparison: BaselineComparison, file: str) -> str:
-    """Return the annotation of an experiment that is worse than its baseline."""
-    message = baseline_text.regression_summary(comparison, without_table=True)
-    return format_annotation("fail", file, 1, "Worse than the baseline", message)
+    """Return the annotation of an experiment that is worse than its baseline, or cannot be compared with it."""
+    message = " ".join([baseline_text.reason(comparison, without_table=True), *baseline_text.caveats_of(comparison)])
+    title = "Worse than the baseline" if comparison.worse else "Not compared with the baseline"
+    return format_annotation(comparison.verdict, file, 1, title, message)
 
 
 def error_annotations(error: ChaosctlError) -> Iterator[str]:

@@ -82,10 +82,10 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     case = SubElement(suite, "testcase", classname=story.name, name="verdict")
     lines = [*story.reasons, *summary.problem_lines(run), story.tested]
 
-    if run.baseline is not None and run.is_worse:
-        message = f"fail: {baseline_text.title(run.baseline)}"
-        result = SubElement(case, "failure", message=message, type="verdict")
-        lines.insert(0, baseline_text.render(run.baseline, UNICODE))
+    if (baseline := run.unmet_baseline) and (baseline.worse or story.is_expected):
+        message = f"{baseline.verdict}: {baseline_text.title(baseline)}"
+        result = SubElement(case, "failure" if baseline.worse else "error", message=message, type="verdict")
+        lines.insert(0, baseline_text.render(baseline, UNICODE))
     elif run.recording.complete and story.is_expected:
         result = SubElement(case, "system-out")
     else:

@@ -40,23 +40,24 @@ def render(run: StoredRun) -> str:
     If the results are worse than the baseline, which holds the saved results of earlier runs, that comes first. If the
     run's own verdict is as expected, the regression is the only news, and the rest is left out.
     """
-    if run.baseline is None or not run.is_worse:
+    if not run.unmet_baseline:
         return _render_run(run)
     if run.verdict is not None and run.verdict.as_expected:
-        return render_baseline(run.baseline)
-    return f"{render_baseline(run.baseline)}\n{_render_run(run)}"
+        return render_baseline(run.unmet_baseline)
+    return f"{render_baseline(run.unmet_baseline)}\n{_render_run(run)}"
 
 
 def render_baseline(comparison: BaselineComparison) -> str:
-    """Return the section for a regression against the baseline."""
+    """Return the section for a comparison with the baseline that did not pass."""
+    verdict, rows = comparison.verdict, list(baseline_text.table_rows(comparison))
     headings = [heading.capitalize() for heading in baseline_text.COLUMNS]
     # A backtick in a command would end its code span, and cannot be escaped there.
     steps = [f"- {step.purpose}: `{step.command.replace('`', '')}`" for step in baseline_text.next_steps(comparison)]
     blocks = [
-        f"## {UNICODE.verdicts['fail']} FAIL: {escape(baseline_text.title(comparison))}",
-        escape(baseline_text.regression_summary(comparison)),
-        table([headings, *baseline_text.table_rows(comparison)]),
-        *baseline_text.caveats_of(comparison),
+        f"## {UNICODE.verdicts[verdict]} {verdict.upper()}: {escape(baseline_text.title(comparison))}",
+        escape(baseline_text.reason(comparison)),
+        *map(escape, baseline_text.caveats_of(comparison)),
+        *([table([headings, *rows])] if rows else []),
         "\n".join(steps),
     ]
     return "\n\n".join(blocks) + "\n"

@@ -139,9 +139,10 @@ def _run_entry(folder: Path, earlier: Sequence[Path]) -> Entry:
     label = f"{UNICODE.verdicts.get(story.verdict, '!')} {story.label}"
     headline = Headline(story.verdict, label, story.name, f"({story.expectation})")
     tone, reason = story.tone, " ".join(story.reasons[:1])
-    if run.baseline is not None and run.is_worse and story.is_expected:
-        headline = Headline("fail", f"{UNICODE.verdicts['fail']} FAIL", story.name, "(worse than its baseline)")
-        tone, reason = "fail", baseline_text.regression_summary(run.baseline)
+    if (baseline := run.unmet_baseline) and story.is_expected:
+        tone, reason = baseline.verdict, baseline_text.reason(baseline)
+        relation = baseline_text.RELATIONS[tone].removeprefix("is ")
+        headline = Headline(tone, f"{UNICODE.verdicts[tone]} {tone.upper()}", story.name, f"({relation} its baseline)")
     sources = [folder / VERDICT_FILE, folder / BASELINE_FILE]
     file = _current_page(folder / HTML_REPORT_FILE, sources, lambda: page.render(run))
     origin = f"{story.tested}; {trends.start_text(folder)}"

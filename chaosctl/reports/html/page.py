@@ -78,8 +78,8 @@ def _run_page(run: StoredRun) -> str:
     scale = Scale(max(1, phases.end_ns))
     story = story_of(run, report_options=["--transcript"])
     title = f"{story.verdict}: {story.name}"
-    if run.baseline is not None and run.is_worse:
-        title = f"fail: {baseline_text.title(run.baseline)}"
+    if (baseline := run.unmet_baseline) and (baseline.worse or story.is_expected):
+        title = f"{baseline.verdict}: {baseline_text.title(baseline)}"
     facts = facts_of(run)
     rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
     operations = plots.latency_plot(run, scale)

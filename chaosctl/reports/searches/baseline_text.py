@@ -4,7 +4,7 @@
       Availability fell from 98 % to 91 %.
 
 A baseline holds the results that an experiment had with several seeds, saved by `--save-baseline`. A comparison runs
-the same seeds with today's code. A change is a metric or a seed's verdict that now differs. A regression is a change
+the same seeds with today's code and file. A change is a metric or a verdict that now differs. A regression is a change
 for the worse that exceeds the experiment's `tolerance`, and that chance does not explain.
 
 `search/baseline_changes.py` finds the regressions, and lists the worst first. This module only words them. The
@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison
+from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit
 from chaosctl.reports.commands import run_command
 from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
 from chaosctl.reports.symbols import Symbols
@@ -26,6 +26,8 @@ MAX_METRICS = 10
 
 MAX_KEYS = 5
 """Changed keys of the experiment file that are named."""
+
+RELATIONS = {"pass": "is not worse than", "fail": "is worse than", "unknown": "cannot be compared with"}
 
 COLUMNS = ("metric (median)", "baseline", "now", "change")
 
@@ -44,29 +46,30 @@ def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = Fa
         return headline
 
     caveats = [f"  {caveat}" for caveat in caveats_of(comparison)]
-    if not comparison.worse:
-        return "\n".join([headline, *_tolerated_lines(comparison), *caveats])
+    if comparison.verdict == "pass":
+        return "\n".join([headline, *caveats, *_tolerated_lines(comparison)])
 
-    reason = f"  {regression_summary(comparison)}"
+    table = table_lines(comparison)
     steps = [f"  {step.purpose}: {step.command}" for step in next_steps(comparison)]
-    return "\n".join([headline, reason, "", *table_lines(comparison), *caveats, "", *steps])
+    return "\n".join([headline, f"  {reason(comparison)}", *caveats, *(["", *table, ""] if table else []), *steps])
 
 
 def verdict_line(comparison: BaselineComparison, symbols: Symbols) -> str:
-    verdict = "fail" if comparison.worse else "pass"
-    return f"{symbols.verdicts[verdict]} {verdict.upper()}  {title(comparison)}"
+    return f"{symbols.verdicts[comparison.verdict]} {comparison.verdict.upper()}  {title(comparison)}"
 
 
 def title(comparison: BaselineComparison) -> str:
     """Return the result in a sentence without its full stop."""
-    return f"{printable(comparison.experiment)} is {'worse' if comparison.worse else 'not worse'} than its baseline"
+    return f"{printable(comparison.experiment)} {RELATIONS[comparison.verdict]} its baseline"
 
 
-def regression_summary(comparison: BaselineComparison, *, without_table: bool = False) -> str:
-    """Describe the most important regression, and count the metrics that got worse.
+def reason(comparison: BaselineComparison, *, without_table: bool = False) -> str:
+    """Say why the result is unknown, or describe the most important regression and count the metrics that got worse.
 
     The count is a total, which matches the table that follows. With `without_table`, it counts only the other metrics.
     """
+    if not comparison.worse:
+        return printable(comparison.why_unknown)
     main_regression = _main_regression(comparison)
     metrics = _metric_regressions(comparison)
     other_count = sum(change is not main_regression for change in metrics)
@@ -81,7 +84,8 @@ def regression_summary(comparison: BaselineComparison, *, without_table: bool = 
 
 def table_lines(comparison: BaselineComparison) -> list[str]:
     """Return the regressed metrics as indented lines below their headings."""
-    return [f"  {line}" for line in align_table([COLUMNS, *table_rows(comparison)])]
+    rows = list(table_rows(comparison))
+    return [f"  {line}" for line in align_table([COLUMNS, *rows])] if rows else []
 
 
 def table_rows(comparison: BaselineComparison) -> Iterator[tuple[str, ...]]:
@@ -91,31 +95,40 @@ def table_rows(comparison: BaselineComparison) -> Iterator[tuple[str, ...]]:
 
 
 def caveats_of(comparison: BaselineComparison) -> list[str]:
-    """Return notes on omitted metrics, and on edits to the experiment that were not compared."""
-    notes = []
+    """Return notes on edits to the experiment, and on metrics that were not compared or are not shown."""
+    edits = [edit for edit in comparison.edits if not edit.is_comparable] or comparison.edits
+    notes = [_edit_sentence(edit) for edit in edits[:MAX_KEYS]]
+    if others := edits[MAX_KEYS:]:
+        notes.append(f"{len(others)} more {plural(len(others), 'key')} changed: --json shows all.")
+    if comparison.worse and comparison.why_unknown:
+        notes.append(printable(comparison.why_unknown))
+
+    tolerated = [change for change in comparison.changes if not change.is_worse]
+    if labels := [_metric_label(change) for change in tolerated if (change.before is None) != (change.now is None)]:
+        names = ", ".join(labels[:MAX_KEYS]) + (", ..." if labels[MAX_KEYS:] else "")
+        notes.append(f"Not compared, because they have a value only before or only now: {names}.")
     omitted = len(_metric_regressions(comparison)) - MAX_METRICS
     if omitted > 0:
         notes.append(f"{omitted} more {plural(omitted, 'metric')} got worse: --json shows all.")
-    if comparison.not_compared:
-        keys = ", ".join(comparison.not_compared[:MAX_KEYS])
-        if len(comparison.not_compared) > MAX_KEYS:
-            keys += ", ..."
-        notes.append(f"The file has changed since the baseline was saved: {printable(keys)}.")
-        notes.append("These changes were not compared. Today's code ran the experiment as it was saved.")
-    if any(key.startswith("expect") for key in comparison.not_compared):
-        notes.append("Verdicts were not compared, because [expect] has changed.")
     return notes
 
 
 def next_steps(comparison: BaselineComparison) -> list[NextStep]:
     """Return the commands that help to understand the change, or to accept it."""
+    first = "write the values of --set into the file, then " if comparison.overrides else ""
+    save = f"chaosctl report --save-baseline {shell_argument(comparison.file)}"
+    accept = NextStep(f"If you intended this change, {first}save and commit a new baseline", save)
+    if not comparison.worse:
+        return [accept]
     change = _main_regression(comparison)
-    rerun = run_command(comparison.file, "--simulate", "--seed", str(change.seed), results=Path(comparison.results))
-    accept = f"chaosctl report --save-baseline {shell_argument(comparison.file)}"
-    return [
-        NextStep(_purpose_of_rerun(change), rerun),
-        NextStep("If you intended this change, save and commit a new baseline", accept),
-    ]
+    options = ["--simulate", "--seed", str(change.seed)]
+    options += [word for override in comparison.overrides for word in ("--set", override)]
+    rerun = run_command(comparison.file, *options, results=Path(comparison.results))
+    return [NextStep(_purpose_of_rerun(change), rerun), accept]
+
+
+def _edit_sentence(edit: BaselineEdit) -> str:
+    return printable(f"Changed: {edit.key} was {edit.before or 'not set'}, now {edit.now or 'not set'}.")
 
 
 def _purpose_of_rerun(change: BaselineChange) -> str:

@@ -63,8 +63,8 @@ class ExperimentSummary(NamedTuple):
     def of(cls, run: StoredRun, symbols: Symbols) -> "ExperimentSummary":
         """Return the verdict of a run, or its regression if the verdict is as expected."""
         story = story_of(run)
-        if run.baseline is not None and run.is_worse and story.is_expected:
-            return cls(_baseline_headline(run.baseline, symbols), is_expected=False)
+        if run.unmet_baseline and story.is_expected:
+            return cls(_baseline_headline(run.unmet_baseline, symbols), is_expected=False)
         return cls(headline(story, symbols), story.is_expected)
 
     @classmethod
@@ -78,8 +78,8 @@ def render(run: StoredRun, console: Console) -> None:
     """Print a run and its comparison with a baseline in at most SCREEN_ROWS rows."""
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
-    if run.baseline is not None and run.is_worse and run.verdict is not None and run.verdict.as_expected:
-        sections = _regression_sections(run.baseline, symbols, width)
+    if run.unmet_baseline and run.verdict is not None and run.verdict.as_expected:
+        sections = _unmet_baseline_sections(run.unmet_baseline, symbols, width)
     else:
         sections = _run_sections(run, symbols, width)
     _print_fitted(list(sections), console)
@@ -148,23 +148,23 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
         yield from _baseline_sections(run.baseline, symbols, width)
 
 
-def _regression_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
+def _unmet_baseline_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
     yield from _baseline_sections(comparison, symbols, width)
-    table = [Text(line) for line in baseline_text.table_lines(comparison)]
-    yield _Section(_Priority.METRICS, [Group("", version, "") for version in _truncated_versions(table)])
+    if table := [Text(line) for line in baseline_text.table_lines(comparison)]:
+        yield _Section(_Priority.METRICS, [Group("", version, "") for version in _truncated_versions(table)])
     for step in baseline_text.next_steps(comparison):
         yield _Section(_Priority.NEXT, [unwrapped_line(f"  {step.purpose}: {step.command}")])
 
 
 def _baseline_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
     yield _Section(_Priority.VERDICT, [_baseline_headline(comparison, symbols)])
-    if comparison.worse:
-        yield _Section(_Priority.REASONS, _sentence_versions([baseline_text.regression_summary(comparison)], width))
+    if comparison.verdict != "pass":
+        yield _Section(_Priority.REASONS, _sentence_versions([baseline_text.reason(comparison)], width))
     yield _Section(_Priority.CAVEATS, _sentence_versions(baseline_text.caveats_of(comparison), width))
 
 
 def _baseline_headline(comparison: BaselineComparison, symbols: Symbols) -> Text:
-    style = VERDICT_STYLES["fail" if comparison.worse else "pass"]
+    style = VERDICT_STYLES[comparison.verdict]
     return Text(baseline_text.verdict_line(comparison, symbols), style=style)
 
 

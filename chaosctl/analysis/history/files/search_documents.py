@@ -18,6 +18,8 @@ from typing import Any, NotRequired, TypedDict
 
 import msgspec
 
+from chaosctl.support.errors import ExitCode
+
 # sweep: one experiment with many seeds.
 
 
@@ -323,6 +325,16 @@ class BaselineChange(msgspec.Struct, kw_only=True):
     """Lowest and highest value of the baseline's seeds. Set if the change exceeds the tolerance, but may be chance."""
 
 
+class BaselineEdit(msgspec.Struct, kw_only=True):
+    """A key of the experiment whose value is not the baseline's. Values are TOML, or empty if the key is not set."""
+
+    key: str
+    before: str
+    now: str
+    is_comparable: bool
+    """False if it changes the conditions of the runs, such as the faults, the network or the workload."""
+
+
 class BaselineComparison(msgspec.Struct, kw_only=True):
     """The content of baseline.json: how an experiment differs from its baseline, worst change first."""
 
@@ -334,5 +346,18 @@ class BaselineComparison(msgspec.Struct, kw_only=True):
     worse: int
     """Number of metrics that got worse, plus one if the verdict did."""
     changes: list[BaselineChange]
-    not_compared: list[str] = []
-    """Keys of the experiment file that changed after the baseline was saved. The comparison ignored these changes."""
+    overrides: list[str] = []
+    """The values of `--set`."""
+    edits: list[BaselineEdit] = []
+    why_unknown: str = ""
+    """Why the runs, or some of their metrics, could not be compared."""
+
+    @property
+    def verdict(self) -> str:
+        if self.worse:
+            return "fail"
+        return "unknown" if self.why_unknown else "pass"
+
+    @property
+    def exit_code(self) -> ExitCode:
+        return {"pass": ExitCode.PASSED, "fail": ExitCode.REGRESSED, "unknown": ExitCode.UNKNOWN}[self.verdict]

@@ -103,9 +103,9 @@ class StoredRun(msgspec.Struct, frozen=True):
     """None if the run was not compared with a baseline."""
 
     @property
-    def is_worse(self) -> bool:
-        """Whether the experiment is worse than its saved results (the baseline). That fails even a passing run."""
-        return self.baseline is not None and self.baseline.worse > 0
+    def unmet_baseline(self) -> BaselineComparison | None:
+        """The comparison with the baseline, if it failed or is unknown. That overrules a run that passed."""
+        return self.baseline if self.baseline and self.baseline.verdict != "pass" else None
 
 
 @progress.step("Reading the run")
