@@ -21,7 +21,7 @@ from chaosctl.experiment.load import load_file
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.reports.ci import github
-from chaosctl.reports.searches import compare_text
+from chaosctl.reports.searches import compare_answer, compare_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
@@ -71,7 +71,7 @@ def compare(
     ] = None,
     metrics: Annotated[
         list[str] | None,
-        typer.Option("--metric", metavar="NAME", help="Show this metric in each phase and on each side."),
+        typer.Option("--metric", metavar="NAME", help="Show this metric first, in each phase and on each side."),
     ] = None,
     dask: Dask = None,
     overrides: Overrides = None,
@@ -109,27 +109,28 @@ def compare(
     comparison = Comparison(columns, seed_range, runtime)
 
     folder = _run_columns(comparison, results, dask)
-    document = as_document(comparison)
+    document = as_document(comparison, metrics)
+    document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
     if commands:
         regressions = describe_regressions(document)
         for sentence in regressions:
             typer.echo(f"worse: {sentence}", err=True)
         document["exit_code"] = int(exit_code_of_regressions(document, regressions))
-    _save_results(document, folder, metrics)
+    _save_results(document, folder)
 
     if as_json:
         print_json(document)
     elif as_markdown:
-        typer.echo(compare_text.render_markdown(document, metrics, details=details))
+        typer.echo(compare_text.render_markdown(document, details=details))
     else:
         width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-        typer.echo(compare_text.render(document, stdout_symbols(), width, metrics, details=details))
+        typer.echo(compare_text.render(document, stdout_symbols(), width, details=details))
         typer.echo(str(folder))
     if as_html:
-        _write_html(comparison, document, folder, metrics)
+        _write_html(comparison, document, folder)
     if in_github():
-        _report_to_github(document, find_experiment(experiments[0]), metrics)
+        _report_to_github(document, find_experiment(experiments[0]))
     raise typer.Exit(document["exit_code"])
 
 
@@ -141,7 +142,7 @@ def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
     return "simulation" in experiment.expect.runtimes and subject_of(experiment).default_runtime == "simulation"
 
 
-def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequence[str]) -> None:
+def _report_to_github(document: CompareDocument, experiment: Path) -> None:
     """Write the job summary, and an annotation if the result is not as expected."""
     annotations = []
     if document["exit_code"] != ExitCode.PASSED:
@@ -150,7 +151,7 @@ def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequ
         annotations = [
             github.format_annotation(verdict, file_for_github(experiment), line=1, title="Comparison", message=message)
         ]
-    report_to_github(annotations, compare_text.render_markdown(document, metrics, details=True))
+    report_to_github(annotations, compare_text.render_markdown(document, details=True))
 
 
 def _require_known_metric(name: str) -> None:
@@ -188,17 +189,17 @@ def _run_columns(comparison: Comparison, results: Path, dask: str | None) -> Pat
     return folder
 
 
-def _save_results(document: CompareDocument, folder: Path, metrics: Sequence[str]) -> None:
+def _save_results(document: CompareDocument, folder: Path) -> None:
     write_json(folder / "compare.json", document)
-    table = compare_text.render(document, UNICODE, TABLE_WIDTH, metrics, details=True)
+    table = compare_text.render(document, UNICODE, TABLE_WIDTH, details=True)
     (folder / "table.txt").write_text(table + "\n", encoding="utf-8")
 
 
-def _write_html(comparison: Comparison, document: CompareDocument, folder: Path, metrics: list[str]) -> None:
+def _write_html(comparison: Comparison, document: CompareDocument, folder: Path) -> None:
     """Write compare.html, and a page for the worst run of each column, to which it links."""
     from chaosctl.reports.html.compare_page import compare_page  # noqa: PLC0415 - slow to import.
     from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
 
     worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder)
     pages_by_column = {column: write_run_page(run, folder) for column, run in worst_runs.items()}
-    write_page(folder / "compare.html", compare_page(document, metrics, pages_by_column))
+    write_page(folder / "compare.html", compare_page(document, pages_by_column))

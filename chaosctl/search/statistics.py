@@ -50,6 +50,26 @@ def is_significantly_higher(sample: Sample, reference: Sample, alpha: float) -> 
     return min(sample.values()) > max(reference.values()) and 1 / math.comb(2 * size, size) <= alpha
 
 
+def difference_p_value(higher: Sample, lower: Sample) -> float:
+    """Return the two-sided p-value of a difference between two samples.
+
+    With few seeds, samples that do not overlap prove more than the signed-rank test can. We take the better of these
+    two tests, in the better of two directions, and pay for that with a factor of 4.
+    """
+    p_value = signed_rank_p_value(higher[seed] - lower[seed] for seed in higher if seed in lower)
+    if min(higher.values()) > max(lower.values()):
+        p_value = min(p_value, 1 / math.comb(len(higher) + len(lower), len(lower)))
+    return min(1.0, 4 * p_value)
+
+
+def seeds_needed(alpha: float) -> int:
+    """Return the fewest seeds with which `difference_p_value` can reach `alpha`."""
+    seeds = 1
+    while difference_p_value(dict.fromkeys(range(seeds), 1), dict.fromkeys(range(seeds), 0)) > alpha:
+        seeds += 1
+    return seeds
+
+
 def signed_rank_p_value(differences: Iterable[float]) -> float:
     """Return the one-sided p-value for paired differences being positive. Zeros are ignored.
 

@@ -29,6 +29,7 @@ PRINTED_BY = COMMAND_FILES | {
     "experiment/maelstrom.py": "test",
     "experiment/nemeses.py": "test",
     "reports/searches/baseline_text.py": "run report sweep",
+    "reports/searches/compare_answer.py": "compare",
     "reports/searches/compare_text.py": "compare",
     "reports/searches/explore_text.py": "explore",
     "reports/searches/findings_text.py": "explore report check",

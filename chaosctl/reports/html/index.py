@@ -35,7 +35,15 @@ from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.explore_page import explore_page
 from chaosctl.reports.html.search_page import RunLink, write_run_page
 from chaosctl.reports.html.sweep_page import sweep_page
-from chaosctl.reports.searches import Headline, baseline_text, compare_text, explore_text, findings_text, sweep_text
+from chaosctl.reports.searches import (
+    Headline,
+    baseline_text,
+    compare_answer,
+    compare_text,
+    explore_text,
+    findings_text,
+    sweep_text,
+)
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.errors import BadInput, ChaosctlError
@@ -188,10 +196,11 @@ def _explore_entry(file: Path) -> Entry:
 
 def _compare_entry(file: Path) -> Entry:
     document = _read(file, CompareDocument)
-    html = _search_page(file, lambda: compare_page(document, (), {}))
+    html = _search_page(file, lambda: compare_page(document, {}))
     headline = compare_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
-    reason = next(compare_text.column_notes(document), "")
+    answer, notes = compare_answer.sentences(document), list(compare_text.column_notes(document))
+    reason = next(iter(notes + answer if document["exit_code"] else answer + notes), "")
     origin = f"compare; {trends.start_text(file.parent)}"
     return Entry(headline, tone, reason, origin, html, trends.of_comparison(document))
 

@@ -3,7 +3,7 @@
 These commands are called searches, because they run an experiment many times: with many seeds, with many faults, or in
 several variants.
 
-A page is a `Header` and a list of parts: a `Table`, a `BarChart`, or an `Overlay` of curves.
+A page is a `Header` and a list of parts: a `Table`, a `BarChart`, a `LineChart`, or an `Overlay` of curves.
 templates/search.html.j2 draws each part according to its `kind`. A part without rows is left out, and one with
 `is_folded` starts collapsed. A table may link to the pages of single runs, which `write_run_page` writes.
 """
@@ -85,11 +85,37 @@ class Bar:
     of: float
     text: str
     is_bad: bool = False
+    spread: tuple[float, float] | None = None
+    """The lowest and the highest value of the seeds."""
 
-    @property
-    def width(self) -> float:
-        """In percent of the chart's width."""
-        return round(100 * max(0, self.value) / (self.of or 1), 2)
+    def x(self, value: float) -> float:
+        """Return the position of a value, in percent of the chart's width."""
+        return round(100 * max(0, value) / (self.of or 1), 2)
+
+
+@dataclass(frozen=True)
+class LineChart:
+    """A metric over a varied number. Ticks are (x, label) and (y, label)."""
+
+    title: str
+    rows: Sequence["Curve"]
+    x_title: str
+    x_ticks: Sequence[tuple[float, str]]
+    y_ticks: Sequence[tuple[float, str]]
+    note: str = ""
+    kind: Literal["lines"] = "lines"
+    is_folded: bool = False
+
+
+@dataclass(frozen=True)
+class Point:
+    """A median on a curve, and the range of its seeds. `mark` is written beside it, and `text` is its tooltip."""
+
+    x: float
+    y: float
+    spread_y: tuple[float, float]
+    mark: str
+    text: str
 
 
 @dataclass(frozen=True)
@@ -108,15 +134,16 @@ class Overlay:
 
 @dataclass(frozen=True)
 class Curve:
-    """One variant's availability over time, as an SVG path."""
+    """One line of a chart, as an SVG path."""
 
     label: str
     path: str
     has_failed: bool
+    points: Sequence[Point] = ()
 
 
 def render_search_page(
-    search_name: str, header: Header, parts: list[BarChart | Table | Overlay], failed: Sequence[str] = ()
+    search_name: str, header: Header, parts: list[BarChart | LineChart | Table | Overlay], failed: Sequence[str] = ()
 ) -> str:
     """Render the parts that have rows. `failed` lists the variant labels to mark."""
     shown = [part for part in parts if part.rows]

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.files.search_documents import CompareDocument, Sw
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_results
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.reports.formatting import format_rounded
-from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, sweep_text
+from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, compare_answer, sweep_text
 from chaosctl.reports.summary import main_metric, unit_of
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import plural, printable
@@ -101,7 +101,8 @@ def of_comparison(document: CompareDocument) -> list[Trend]:
     """Return the medians of a comparison's variants."""
     rows = {row["metric"]: row for row in document["metrics"] if row["phase"] == "all" and not row["slice"]}
     trends = []
-    for name in _availability_and_main(list(rows), document["highlight"]):
+    differing = [contrast.metric["metric"] for contrast in compare_answer.main_contrasts(document)]
+    for name in _availability_and_main(list(rows), [*document["named_metrics"], *differing, *document["highlight"]]):
         samples = []
         for column, value in zip(document["columns"], rows[name]["values"], strict=True):
             label = printable(label_text(column["label"]))

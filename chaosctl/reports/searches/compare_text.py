@@ -1,5 +1,6 @@
 """Render the result of `chaosctl compare`, which runs several variants of an experiment with the same seeds.
 
+    2 seeds are too few to tell a difference from chance. Use --seeds 9 or more.
     ✓ AS EXPECTED  2 variants of raft-election-leader-crash; 2 seeds each, simulation
 
     nodes                            3          5
@@ -19,7 +20,7 @@ side of a partition, by outcome or by operation. Each such measurement is a slic
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from textwrap import wrap
+from textwrap import TextWrapper
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.search_documents import (
@@ -39,8 +40,9 @@ from chaosctl.reports.formatting import (
     join_nonempty,
     with_deadline,
 )
-from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline
+from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, compare_answer
 from chaosctl.reports.symbols import UNICODE, Symbols
+from chaosctl.search.compare.differences import METRICS_DURING_FAULTS, SHOWN_SLICES
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import align_table, printable
 
@@ -58,7 +60,7 @@ MAX_NAMED_EXPERIMENTS = 3
 
 DETAILS_LEGEND = (
     "Changes are relative to the first column; [ ] is their 95 % confidence interval. Better and worse: significant at"
-    " the 5 % level. For each phase and side of a metric, use --metric NAME."
+    " the 5 % level, each on its own, so a few may be chance. For each phase and side of a metric, use --metric NAME."
 )
 DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
 
@@ -91,28 +93,29 @@ class Row(NamedTuple):
         return [join_nonempty(" ", cell.value, cell.change) for cell in self.cells]
 
 
-def render(
-    document: CompareDocument, symbols: Symbols, width: int, metrics: Collection[str] = (), *, details: bool = False
-) -> str:
-    """Return the text. If `metrics` are given, show all their slices instead of the default metrics."""
-    table = list(table_rows(document, symbols, metrics, details=details))
+def render(document: CompareDocument, symbols: Symbols, width: int, *, details: bool = False) -> str:
+    """Return the text for a terminal."""
+    table = list(table_rows(document, symbols, details=details))
     labels = [column["label"] for column in document["columns"]]
-    lines = [str(headline(document, symbols))]
+    wrapper = TextWrapper(width, subsequent_indent="  ", break_on_hyphens=False)
+    answer = [line for sentence in compare_answer.sentences(document) for line in wrapper.wrap(sentence)]
+    lines = _opening(document, str(headline(document, symbols)), answer)
     lines += _table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
 
     lines.append("")
     for paragraph in (legend(document, table, DETAILS_LEGEND if details else DETAILS_HINT), *column_notes(document)):
-        lines += wrap(paragraph, width, subsequent_indent="  ")
+        lines += wrapper.wrap(paragraph)
     return "\n".join(line.rstrip() for line in lines)
 
 
-def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *, details: bool = False) -> str:
+def render_markdown(document: CompareDocument, *, details: bool = False) -> str:
     """Return the comparison as one Markdown table. The arguments are those of `render`."""
-    rows = list(table_rows(document, UNICODE, metrics, details=details))
+    rows = list(table_rows(document, UNICODE, details=details))
     headings = ["", *(printable(label_text(column["label"])) for column in document["columns"])]
     body = [[join_nonempty(", ", row.section, row.label), *row.texts] for row in rows if row.cells]
+    answer = [markdown.escape(sentence) for sentence in compare_answer.sentences(document)]
     blocks = [
-        f"**{markdown.escape(str(headline(document, UNICODE)))}**",
+        *_opening(document, f"**{markdown.escape(str(headline(document, UNICODE)))}**", answer),
         markdown.table([headings, *body]),
         markdown.escape(legend(document, rows, DETAILS_LEGEND if details else "")),
         *(f"- {markdown.escape(note)}" for note in column_notes(document)),
@@ -139,6 +142,11 @@ def headline(document: CompareDocument, symbols: Symbols) -> Headline:
     slower = f", all {document['slowdown']:g} times slower than real time" if document["slowdown"] > 1 else ""
     subject = f"{experiments}; {seeds}, {printable(document['runtime'])}{slower}"
     return Headline(verdict, f"{symbols.verdicts[verdict]} {label}", subject)
+
+
+def _opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[str]:
+    """The answer comes first, unless the exit code needs an explanation."""
+    return [*answer, verdict] if document["exit_code"] == ExitCode.PASSED else [verdict, *answer]
 
 
 def column_notes(document: CompareDocument) -> Iterator[str]:
@@ -172,24 +180,22 @@ def legend(document: CompareDocument, table: Sequence[Row], last_sentence: str) 
 
 # Which metrics get a row.
 
-METRICS_SHOWN_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
-"""Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
 
-SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
-"""`--metric` shows the slices by side of a partition and by outcome. Only `--json` has those by operation."""
-
-
-def select_metrics(document: CompareDocument, metrics: Collection[str]) -> Iterator[ComparedMetric]:
-    """Select the measurements to show: all slices of `metrics`, or else the main slices of the usual metrics.
+def select_metrics(document: CompareDocument) -> Iterator[ComparedMetric]:
+    """Select the measurements to show: all slices of the named metrics, or else the main slices of the usual ones.
 
     The usual ones include those that the experiments highlight, because their descriptions say to look at them.
     """
     metric_slices = document["metrics"]
-    if metrics:
-        yield from (one for one in metric_slices if one["metric"] in metrics and set(one["slice"]) <= SHOWN_SLICES)
+    if document["named_metrics"]:
+        for name in document["named_metrics"]:
+            yield from (one for one in metric_slices if one["metric"] == name and set(one["slice"]) <= SHOWN_SLICES)
         return
-    for metric in dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]]):
-        yield from _main_slices(metric, metric_slices)
+    names = dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]])
+    usual = [one for name in names for one in _main_slices(name, metric_slices)]
+    in_answer = [contrast.metric for contrast in compare_answer.main_contrasts(document)]
+    yield from usual
+    yield from (one for one in metric_slices if one in in_answer and one not in usual)
 
 
 def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) -> bool:
@@ -206,7 +212,7 @@ def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterat
     """Yield a metric's total in its main phase. Availability also has each side of a partition."""
     candidates = [metric_slice for metric_slice in metric_slices if metric_slice["metric"] == metric]
     has_faults = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
-    phase = "faults" if has_faults and metric in METRICS_SHOWN_DURING_FAULTS else "all"
+    phase = "faults" if has_faults and metric in METRICS_DURING_FAULTS else "all"
     for metric_slice in candidates:
         is_total = not metric_slice["slice"]
         is_availability_of_side = metric == "availability" and set(metric_slice["slice"]).issubset(SIDES)
@@ -217,9 +223,7 @@ def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterat
 # The rows.
 
 
-def table_rows(
-    document: CompareDocument, symbols: Symbols, metrics: Collection[str], *, details: bool
-) -> Iterator[Row]:
+def table_rows(document: CompareDocument, symbols: Symbols, *, details: bool) -> Iterator[Row]:
     """Yield the verdicts, then one row per metric below the heading of its phase."""
     columns = document["columns"]
     yield Row("verdict", [_verdict_cell(column) for column in columns])
@@ -228,8 +232,8 @@ def table_rows(
     if details:
         yield from _failed_check_rows(columns)
 
-    metric_slices = list(select_metrics(document, metrics))
-    if not metrics and not details:
+    metric_slices = list(select_metrics(document))
+    if not document["named_metrics"] and not details:
         metric_slices = [one for one in metric_slices if _is_worth_showing(one, document["highlight"])]
     for phase, title in PHASE_LABELS.items():
         in_phase = [metric_slice for metric_slice in metric_slices if metric_slice["phase"] == phase]

@@ -9,11 +9,9 @@ Only failed checks, missed thresholds and availability then decide the exit code
 always differ by chance.
 """
 
-import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean, median
-from typing import NamedTuple
 
 from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
 from chaosctl.analysis.history.files.measurements import MetricKey
@@ -28,14 +26,17 @@ from chaosctl.analysis.history.files.search_documents import (
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.search.compare import AVAILABILITY_WINDOWS, Column, ColumnResult, Comparison
+from chaosctl.search.compare.differences import Values, find_differences
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT
-from chaosctl.search.statistics import ALPHA, Sample, bootstrap_interval, is_significantly_higher
+from chaosctl.search.statistics import ALPHA, bootstrap_interval, is_significantly_higher
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.units import NS_PER_S
 
 
-def as_document(comparison: Comparison) -> CompareDocument:
-    """Return the document that `compare --json` prints."""
+def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> CompareDocument:
+    """Return the document that `compare --json` prints. `named_metrics` are the values of `--metric`."""
+    metrics = _compare_metrics(comparison.columns)
+    differences, seeds_needed = find_differences(comparison.columns, metrics, named_metrics)
     return {
         "schema": SCHEMA_VERSION,
         "runtime": comparison.runtime,
@@ -45,8 +46,11 @@ def as_document(comparison: Comparison) -> CompareDocument:
         "exit_code": int(comparison.exit_code),
         "is_interrupted": comparison.is_interrupted,
         "columns": [_summarize_column(column) for column in comparison.columns],
-        "metrics": _compare_metrics(comparison.columns),
+        "metrics": metrics,
         "highlight": sorted({name for column in comparison.columns for name in column.experiment.highlight}),
+        "named_metrics": list(dict.fromkeys(named_metrics)),
+        "differences": differences,
+        "seeds_needed": seeds_needed,
     }
 
 
@@ -150,7 +154,7 @@ def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]]) ->
     metric, phase, slices = MetricKey.parse(name)
     definition = load(metric)
 
-    reference, *others = (_Values.of(name, results) for results in columns)
+    reference, *others = (Values.of(name, results) for results in columns)
     values = [_summarize_values(reference)]
     for other in others:
         value = _summarize_values(other)
@@ -168,25 +172,7 @@ def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]]) ->
     }
 
 
-class _Values(NamedTuple):
-    """The values of one key in one column."""
-
-    measured: Sample
-    at_most: Sample
-    """The same, with infinity for each lower bound: if the run ended during an outage, that may never have ended."""
-
-    @classmethod
-    def of(cls, name: str, results: Mapping[int, ColumnResult]) -> "_Values":
-        measured = {seed: result.metrics[name] for seed, result in results.items() if name in result.metrics}
-        return cls(measured, measured | {seed: math.inf for seed in measured if name in results[seed].lower_bounds})
-
-    @property
-    def is_median_exact(self) -> bool:
-        """The median of 1, 2 and "at least 9" is exactly 2. That of 1, "at least 2" and 9 is only a lower bound."""
-        return median(self.measured.values()) == median(self.at_most.values())
-
-
-def _summarize_values(values: _Values) -> ColumnValue | None:
+def _summarize_values(values: Values) -> ColumnValue | None:
     """Return None if no seed has a value."""
     numbers = values.measured.values()
     if not numbers:
@@ -200,7 +186,7 @@ def _summarize_values(values: _Values) -> ColumnValue | None:
     }
 
 
-def _difference(reference: _Values, other: _Values, better: str) -> ColumnDifference:
+def _difference(reference: Values, other: Values, better: str) -> ColumnDifference:
     """Compare a column with the first one. `better` is "higher", "lower", or "" for a neutral metric."""
     old, new = reference.measured, other.measured
     difference = median(new.values()) - median(old.values())

@@ -43,7 +43,7 @@ def test_comparison_has_table_and_plots(open_page_of):
     assert len(heads) == 3
     assert heads[2] == "nodes=5 ✗ failed"
     assert len(browser.find_elements(By.CSS_SELECTOR, "#overlay .curve")) == 2
-    assert len(browser.find_elements(By.CSS_SELECTOR, "rect.bar")) >= 2
+    assert len(browser.find_elements(By.CSS_SELECTOR, ".lines .median")) >= 2
 
     browser.find_element(By.XPATH, "//summary[contains(., 'Changes')]").click()
     changed = "//details//tr[th[contains(., 'messages-per-operation')]]/td[2]"

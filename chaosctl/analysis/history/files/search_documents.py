@@ -244,6 +244,16 @@ class ComparedMetric(TypedDict):
     values: list[ColumnValue | None]
 
 
+class Difference(TypedDict):
+    """Two variants whose labels differ in one part, and a metric in which they differ by more than chance."""
+
+    metric: int
+    """An index into the document's `metrics`."""
+    higher: int
+    """The index of the column with the higher median. `lower` is the other one."""
+    lower: int
+
+
 class CompareDocument(TypedDict):
     """The output of `compare --json`."""
 
@@ -259,6 +269,14 @@ class CompareDocument(TypedDict):
     metrics: list[ComparedMetric]
     highlight: list[str]
     """The metrics that the experiments name in `highlight`."""
+    named_metrics: list[str]
+    """The values of `--metric`."""
+    differences: list[Difference]
+    """Among equal variants, at most 5 % of all comparisons have any."""
+    seeds_needed: int
+    """With fewer seeds, not even the clearest difference can be told from chance."""
+    answer: NotRequired[list[str]]
+    """The sentences with which the report begins."""
     folder: NotRequired[str]
 
 

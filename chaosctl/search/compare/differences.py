@@ -1,0 +1,93 @@
+"""Find the differences between the variants of a comparison that chance does not explain.
+
+Two variants are compared if they differ in one thing, which is then the cause: tcc with saga at equal contention, and
+tcc at two levels of contention. That makes hundreds of tests, of which some would succeed by chance. So all tests share
+one significance level (Bonferroni).
+"""
+
+import math
+from collections.abc import Collection, Mapping, Sequence
+from itertools import combinations
+from statistics import median
+from typing import NamedTuple
+
+from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.search_documents import ComparedMetric, Difference
+from chaosctl.analysis.history.phases import ALL, FAULTS
+from chaosctl.analysis.metrics import depends_on_time
+from chaosctl.experiment.model import SIDES
+from chaosctl.search.compare import Column, ColumnResult
+from chaosctl.search.statistics import ALPHA, Sample, difference_p_value, seeds_needed
+
+METRICS_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
+"""Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
+
+SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
+"""`--metric` shows the slices by side of a partition and by outcome. Only `--json` has those by operation."""
+
+
+class Values(NamedTuple):
+    """The values of one key in one column."""
+
+    measured: Sample
+    at_most: Sample
+    """The same, with infinity for each lower bound: if the run ended during an outage, that may never have ended."""
+
+    @classmethod
+    def of(cls, name: str, results: Mapping[int, ColumnResult]) -> "Values":
+        measured = {seed: result.metrics[name] for seed, result in results.items() if name in result.metrics}
+        return cls(measured, measured | {seed: math.inf for seed in measured if name in results[seed].lower_bounds})
+
+    @property
+    def is_median_exact(self) -> bool:
+        """The median of 1, 2 and "at least 9" is exactly 2. That of 1, "at least 2" and 9 is only a lower bound."""
+        return median(self.measured.values()) == median(self.at_most.values())
+
+
+def find_differences(
+    columns: Sequence[Column], metrics: Sequence[ComparedMetric], named: Collection[str]
+) -> tuple[list[Difference], int]:
+    """Return the significant differences, and the fewest seeds with which there can be any."""
+    pairs = [(a, b) for a, b in combinations(range(len(columns)), 2) if _differ_in_one_thing(columns[a], columns[b])]
+    tests = []
+    for index, metric in enumerate(metrics):
+        if not _is_tested(metric, named):
+            continue
+        values = [_undisturbed_values(metric, column) for column in columns]
+        medians = {column: value["median"] for column, value in enumerate(metric["values"]) if value}
+        for a, b in pairs:
+            if values[a].measured and values[b].measured and values[a] != values[b]:
+                higher, lower = (a, b) if medians[a] > medians[b] else (b, a)
+                is_tie = math.isclose(medians[a], medians[b], rel_tol=1e-6, abs_tol=1e-9)
+                p_value = 1.0 if is_tie else _p_value(values[higher], values[lower])
+                tests.append((Difference(metric=index, higher=higher, lower=lower), p_value))
+    alpha = ALPHA / max(1, len(tests))
+    return [difference for difference, p_value in tests if p_value <= alpha], seeds_needed(alpha)
+
+
+def _differ_in_one_thing(one: Column, other: Column) -> bool:
+    return sum(ours != theirs for ours, theirs in zip(one.label, other.label, strict=True)) <= 1
+
+
+def _is_tested(metric: ComparedMetric, named: Collection[str]) -> bool:
+    """Every test makes the others stricter, so only a metric that the user names is tested in all phases."""
+    name, slices = metric["metric"], set(metric["slice"])
+    if name in named:
+        return slices <= SHOWN_SLICES
+    if metric["phase"] == FAULTS and name in METRICS_DURING_FAULTS:
+        return not slices or (name == "availability" and slices.issubset(SIDES))
+    return metric["phase"] == ALL and not slices
+
+
+def _undisturbed_values(metric: ComparedMetric, column: Column) -> Values:
+    results = column.results
+    if depends_on_time(metric["metric"]):
+        results = {seed: result for seed, result in results.items() if not result.is_disturbed}
+    return Values.of(str(MetricKey(metric["metric"], metric["phase"], tuple(metric["slice"]))), results)
+
+
+def _p_value(higher: Values, lower: Values) -> float:
+    """A variant is lower only if it would be so whatever its lower bounds hide."""
+    if median(lower.at_most.values()) >= median(higher.measured.values()):
+        return 1.0
+    return difference_p_value(higher.measured, lower.at_most)

@@ -1,0 +1,94 @@
+"""A comparison begins with its largest differences, and claims none that chance explains."""
+
+import re
+from random import Random
+
+from chaosctl.reports.html.compare_page import compare_page
+from chaosctl.reports.searches.compare_answer import sentences
+from chaosctl.reports.searches.compare_text import render, render_markdown
+from chaosctl.reports.symbols import ASCII
+from chaosctl.search.compare.document import as_document
+from tests.search.compare.test_compare import comparison_of, label, make_result
+
+ANSWER = "With hot = 1, tcc has 3.9 times the throughput of xa (487 against 125 per second)."
+
+
+def column_of(seeds=10, **arguments):
+    return [make_result(seed, **arguments) for seed in range(seeds)]
+
+
+def contention(seeds=10, named=()):
+    rates = {("xa", "1"): 125, ("xa", "8"): 900, ("tcc", "1"): 487, ("tcc", "8"): 450}
+    columns = [
+        column_of(seeds, throughput__all=rate, elections__all=10 if name == "xa" else 11, availability__all=1)
+        for (name, _), rate in rates.items()
+    ]
+    comparison = comparison_of(*columns)
+    for column, (name, hot) in zip(comparison.columns, rates, strict=True):
+        column.label = label(name) + label(hot, key="hot")
+    return as_document(comparison, named)
+
+
+def test_every_format_begins_with_the_largest_difference():
+    document = contention()
+    assert render(document, ASCII, 120).startswith(ANSWER)
+    assert render_markdown(document).replace("\\", "").startswith(ANSWER)
+    assert ANSWER in compare_page(document, {}).partition("<h1>")[2].partition("</h1>")[0]
+
+
+def test_a_setting_with_another_winner_is_named():
+    assert sentences(contention())[1].startswith("With hot = 8, xa has 2.0 times the throughput of tcc")
+
+
+def test_named_metrics_come_first_whatever_they_show():
+    document = contention(named=["elections", "availability", "lost-writes"])
+    assert sentences(document)[:4] == [
+        "With hot = 1, tcc has higher elections than xa (11 against 10).",
+        "The medians of availability do not differ by more than chance explains.",
+        "lost-writes was not compared: fewer than two variants measured it.",
+        ANSWER,
+    ]
+    page = compare_page(document, {})
+    assert re.findall(r"<h2>(\w+)", page)[:3] == ["elections", "availability", "throughput"]
+    assert page.count('class="median ') == 3 * 4, "a point for each metric and variant"
+
+
+def test_too_few_seeds_are_named_with_a_number_that_suffices():
+    (sentence,) = sentences(contention(seeds=3))
+    assert sentence.startswith("3 seeds are too few")
+    assert sentences(contention(seeds=int(re.search(r"--seeds (\d+)", sentence)[1])))[0] == ANSWER
+
+
+def test_equal_systems_show_no_difference():
+    """Ten variants make 45 tests. If each had a level of 5 %, about half of the comparisons would claim something."""
+    random = Random(1)
+    comparison = comparison_of(*[[]] * 10)
+    claims = 0
+    for _ in range(20):
+        for column in comparison.columns:
+            column.results = {seed: make_result(seed, throughput__all=random.random()) for seed in range(12)}
+        claims += bool(as_document(comparison)["differences"])
+    assert claims <= 1
+
+
+def test_a_lower_bound_is_never_the_lower_value():
+    unended = column_of(recovery_time__all=1)
+    for result in unended:
+        result.lower_bounds = ("recovery-time/all",)
+    assert not as_document(comparison_of(unended, column_of(recovery_time__all=2)))["differences"]
+    assert "at least 2.0 times" in sentences(as_document(comparison_of(unended, column_of(recovery_time__all=0.5))))[0]
+
+
+def test_a_busy_machine_makes_no_difference():
+    disturbed = column_of(throughput__all=1)
+    for result in disturbed:
+        result.is_disturbed = True
+    (sentence,) = sentences(as_document(comparison_of(disturbed, column_of(throughput__all=2))))
+    assert sentence.startswith("Only 0 of 10 runs")
+
+
+def test_a_fast_variant_that_failed_is_marked():
+    document = as_document(comparison_of(column_of(throughput__all=1), column_of(verdict="fail", throughput__all=2)))
+    assert sentences(document)[0] == "column-1 failed in 10 of 10 seeds."
+    assert sentences(document)[1].startswith("column-1 (failed) has 2.0 times")
+    assert compare_page(document, {}).count('class="whisker"') == 2
