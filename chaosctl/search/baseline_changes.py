@@ -188,6 +188,7 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         before=median(old.values()) if old else None,
         now=median(new.values()) if new else None,
         unit=load_metric(metric).unit,
+        lost_seeds=max(0, len(old) - len(new)),
     )
     if not old:
         return replace(change, seed=min(new), why="had no value before")

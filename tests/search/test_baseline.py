@@ -102,6 +102,8 @@ def test_metric_missing_from_most_seeds_is_worse(missing, worse):
     now = [None] * missing + [1.0] * (SEED_COUNT - missing)
     changes = find_changes(make_baseline(takeover_time__all=1.0), make_baseline(takeover_time__all=now), tolerance=None)
     assert [change.is_worse for change in changes] == [worse]
+    text = render(BaselineComparison(experiment="x", file="x", worse=worse, changes=changes), symbols_for("utf-8"))
+    assert ("no longer have a value" if worse else "fewer seeds have a value: takeover-time") in text
 
 
 @pytest.mark.parametrize(("unended_before", "unended_now", "worse"), [(0, 20, True), (0, 1, False), (20, 20, False)])
@@ -301,7 +303,7 @@ def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
 
     assert result.exit_code == 4
     assert "no longer measured: mine.py." in result.stdout
-    assert "only now: throughput." in " ".join(result.stdout.split())
+    assert "the baseline has no value: throughput." in " ".join(result.stdout.split())
 
 
 def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):

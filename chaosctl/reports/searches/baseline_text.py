@@ -103,10 +103,15 @@ def caveats_of(comparison: BaselineComparison) -> list[str]:
     if comparison.worse and comparison.why_unknown:
         notes.append(printable(comparison.why_unknown))
 
-    tolerated = [change for change in comparison.changes if not change.is_worse]
-    if labels := [_metric_label(change) for change in tolerated if (change.before is None) != (change.now is None)]:
-        names = ", ".join(labels[:MAX_KEYS]) + (", ..." if labels[MAX_KEYS:] else "")
-        notes.append(f"Not compared, because they have a value only before or only now: {names}.")
+    tolerated = [change for change in comparison.changes if not change.is_worse and change.what != "verdict"]
+    gaps = {
+        "Not compared, because the baseline has no value": [change for change in tolerated if change.before is None],
+        "Not fully compared, because fewer seeds have a value": [change for change in tolerated if change.lost_seeds],
+    }
+    for gap, changes in gaps.items():
+        if changes:
+            names = ", ".join(map(_metric_label, changes[:MAX_KEYS]))
+            notes.append(f"{gap}: {names}{', and more' if changes[MAX_KEYS:] else ''}.")
     omitted = len(_metric_regressions(comparison)) - MAX_METRICS
     if omitted > 0:
         notes.append(f"{omitted} more {plural(omitted, 'metric')} got worse: --json shows all.")

@@ -337,6 +337,8 @@ class BaselineChange(msgspec.Struct, kw_only=True):
     now: float | None = None
     """Median over the same seeds with the current code."""
     unit: str = ""
+    lost_seeds: int = 0
+    """How many fewer seeds have a value than before."""
     seed_before: float | None = None
     seed_now: float | None = None
     spread: tuple[float, float] | None = None
