@@ -35,6 +35,8 @@ LATENCIES = {"latency-p50", "latency-p95", "latency-p99", "latency-max"}
 SMALL_VALUES = {"s": 0.1, "ms": 10}
 """By unit, and otherwise 1. They rank low: a recovery of 2 ms instead of 0 is infinitely longer, but no news."""
 
+WHY_UNCLEAR = "Any difference is tiny, or may be chance."
+
 MIN_FACTOR = 1.5
 """A smaller ratio is worded without a factor."""
 
@@ -74,14 +76,14 @@ def sentences(document: CompareDocument) -> list[str]:
         return []
     contrasts, named = main_contrasts(document), document["named_metrics"]
     too_few = _too_few_seeds(document)
-    lines = []
+    lines: list[str] = []
     for name in named:
         about_it = [_sentence(one, document["seeds"]) for one in contrasts if one.metric["metric"] == name]
         lines += about_it or _without_difference(name, document, has_enough_seeds=not too_few)
     lines += _failures(document["columns"])
     lines += [_sentence(one, document["seeds"]) for one in contrasts if one.metric["metric"] not in named]
     if too_few or not contrasts:
-        lines.append(too_few or f"In {document['seeds']} seeds, no median differs by more than chance explains.")
+        lines.append(too_few or f"In {document['seeds']} seeds, no median clearly differs. {WHY_UNCLEAR}")
     return [printable(line) for line in lines]
 
 
@@ -175,7 +177,7 @@ def _without_difference(name: str, document: CompareDocument, *, has_enough_seed
     elif any(value["at_least"] for pair in pairs for value in pair):
         yield f"No difference in {name} is proven: some of its medians are only lower bounds."
     elif has_enough_seeds:
-        yield f"The medians of {name} do not differ by more than chance explains."
+        yield f"The medians of {name} do not clearly differ. {WHY_UNCLEAR}"
 
 
 def _too_few_seeds(document: CompareDocument) -> str:

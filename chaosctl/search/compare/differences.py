@@ -22,6 +22,9 @@ from chaosctl.search.statistics import ALPHA, Sample, difference_p_value, seeds_
 METRICS_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
 """Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
 
+RELATIVE_MARGIN, SHARE_MARGIN = 0.01, 0.001
+"""A difference must exceed this. A shift by a microsecond in every seed is no chance, but is no answer either."""
+
 SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
 """`--metric` shows the slices by side of a partition and by outcome. Only `--json` has those by operation."""
 
@@ -58,8 +61,8 @@ def find_differences(
         for a, b in pairs:
             if values[a].measured and values[b].measured and values[a] != values[b]:
                 higher, lower = (a, b) if medians[a] > medians[b] else (b, a)
-                is_tie = math.isclose(medians[a], medians[b], rel_tol=1e-6, abs_tol=1e-9)
-                p_value = 1.0 if is_tie else _p_value(values[higher], values[lower])
+                margin = SHARE_MARGIN if metric["unit"] == "share" else RELATIVE_MARGIN * abs(medians[higher])
+                p_value = _p_value(values[higher], values[lower], margin)
                 tests.append((Difference(metric=index, higher=higher, lower=lower), p_value))
     alpha = ALPHA / max(1, len(tests))
     return [difference for difference, p_value in tests if p_value <= alpha], seeds_needed(alpha)
@@ -86,8 +89,9 @@ def _undisturbed_values(metric: ComparedMetric, column: Column) -> Values:
     return Values.of(str(MetricKey(metric["metric"], metric["phase"], tuple(metric["slice"]))), results)
 
 
-def _p_value(higher: Values, lower: Values) -> float:
+def _p_value(higher: Values, lower: Values, margin: float) -> float:
     """A variant is lower only if it would be so whatever its lower bounds hide."""
-    if median(lower.at_most.values()) >= median(higher.measured.values()):
+    at_most = {seed: value + margin for seed, value in lower.at_most.items()}
+    if median(at_most.values()) >= median(higher.measured.values()):
         return 1.0
-    return difference_p_value(higher.measured, lower.at_most)
+    return difference_p_value(higher.measured, at_most)

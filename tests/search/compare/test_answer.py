@@ -44,7 +44,7 @@ def test_named_metrics_come_first_whatever_they_show():
     document = contention(named=["elections", "availability", "lost-writes"])
     assert sentences(document)[:4] == [
         "With hot = 1, tcc has higher elections than xa (11 against 10).",
-        "The medians of availability do not differ by more than chance explains.",
+        "The medians of availability do not clearly differ. Any difference is tiny, or may be chance.",
         "lost-writes was not compared: fewer than two variants measured it.",
         ANSWER,
     ]
@@ -69,6 +69,11 @@ def test_equal_systems_show_no_difference():
             column.results = {seed: make_result(seed, throughput__all=random.random()) for seed in range(12)}
         claims += bool(as_document(comparison)["differences"])
     assert claims <= 1
+
+
+def test_a_tiny_shift_in_every_seed_is_no_difference():
+    document = as_document(comparison_of(column_of(throughput__all=30), column_of(throughput__all=30.01)))
+    assert "no median clearly differs" in sentences(document)[0]
 
 
 def test_a_lower_bound_is_never_the_lower_value():
