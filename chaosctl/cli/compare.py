@@ -113,10 +113,7 @@ def compare(
     document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
     if commands:
-        regressions = describe_regressions(document)
-        for sentence in regressions:
-            typer.echo(f"worse: {sentence}", err=True)
-        document["exit_code"] = int(exit_code_of_regressions(document, regressions))
+        _judge_new_versions(document)
     _save_results(document, folder)
 
     if as_json:
@@ -132,6 +129,14 @@ def compare(
     if in_github():
         _report_to_github(document, find_experiment(experiments[0]))
     raise typer.Exit(document["exit_code"])
+
+
+def _judge_new_versions(document: CompareDocument) -> None:
+    """For --command: print what got worse, and let only that decide the exit code."""
+    regressions = describe_regressions(document)
+    for sentence in regressions:
+        typer.echo(f"worse: {sentence}", err=True)
+    document["exit_code"] = int(exit_code_of_regressions(document, regressions))
 
 
 def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
