@@ -95,6 +95,7 @@ class Health:
         self._every_node_serves = every_node_serves
         self._answered_keys: set[tuple[str, Key]] = set()  # With the kind of operation.
         self._key_failures: dict[tuple[Route, Key], Operation] = {}  # The oldest first.
+        self._failing_since_ns: dict[tuple[Route, Key], int] = {}  # The first failure after the last answer.
         self._successes: defaultdict[Route, Successes] = defaultdict(Successes)
         # By kind of operation, from before the first fault:
         self._last_serving_node: dict[str, str] = {}
@@ -132,11 +133,15 @@ class Health:
         """Return the routes that must serve and have not shown it."""
         return [route for route in self.routes if self._needs_probes(route) and self.must_serve(route)]
 
-    def failing_keys(self) -> list[tuple[Route, Key]]:
-        """Return the keys that must work again on a route. Those that have waited longest for a probe come first."""
+    def failing_keys(self, since_ns: int) -> list[tuple[Route, Key]]:
+        """Return the keys that must work again on a route, and have only failed there since this time.
+
+        Those that have waited longest for a probe come first.
+        """
         return [
             (route, key)
             for route, key in self._key_failures
+            if self._failing_since_ns[route, key] <= since_ns
             if (route.kind, key) in self._answered_keys and self.must_serve(route)
         ]
 
@@ -209,8 +214,10 @@ class Health:
             self._key_failures.pop((route, key), None)
             if outcome.is_answer:
                 self._answered_keys.add((route.kind, key))
+                self._failing_since_ns.pop((route, key), None)
             else:
                 self._key_failures[route, key] = outcome
+                self._failing_since_ns.setdefault((route, key), outcome.time)
 
     def _count_answer(self, state: RouteState, outcome: Operation) -> None:
         state.missed_rounds = 0

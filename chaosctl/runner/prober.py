@@ -76,11 +76,16 @@ class Prober:
         return self.health.describe_failures(pending)
 
     async def probe_keys(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Probe the keys whose last operation failed, until they work. Each that does starts the timeout again."""
+        """Probe the keys whose last operation failed, until they work. Each that does starts the timeout again.
+
+        One answer clears a key. On a busy machine the workload keeps failing now and then, so there may be no moment
+        at which the last operation on every key has succeeded. A key that hangs later is left to the next wait.
+        """
+        since_ns = self.clock.now_ns()
         pauses = backoff()
         fewest = math.inf
         self.health.is_probing = True
-        while keys := self.health.failing_keys():
+        while keys := self.health.failing_keys(since_ns):
             if len(keys) < fewest:
                 fewest = len(keys)
                 pauses = backoff()

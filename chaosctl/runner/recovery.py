@@ -189,6 +189,7 @@ class Recovery:
             unserved = await self._under_load.probe_routes(self.health.unproven_routes, READ_BACK_INTERVAL_NS)
             if not unserved or self.clock.now_ns() >= deadline_ns:
                 return unserved or await self._under_load.probe_keys(timeout_ns)
+            self.health.is_probing = True  # A stray failure while we read back must not undo the answers so far.
 
     def _silent_routes(self) -> list[Route]:
         """Return the routes that lack answers, even refusals. Those of `Workload.held_back` must wait."""

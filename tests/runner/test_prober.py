@@ -1,0 +1,35 @@
+"""A key has recovered once it has answered, even if the workload keeps failing now and then."""
+
+from random import Random
+from unittest.mock import Mock
+
+import pytest
+import trio
+
+from chaosctl.analysis.history.records import Operation
+from chaosctl.runner.health import Health
+from chaosctl.runner.prober import Prober
+from chaosctl.runner.workloads.workload import Invocation
+
+
+@pytest.mark.parametrize("stuck", [[], ["2"]])
+def test_only_a_key_without_any_answer_is_unserved(stuck):
+    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], exhaustible=())
+    health = Health(workload, every_node_serves=True)
+    now_ns = 0
+
+    def read_all(failing):
+        for key in "012":
+            row = Operation(index=0, time=now_ns, process=0, type="fail" if key in failing else "ok", f="read")
+            health.saw_outcome(Invocation("read", key), "n1", now_ns, row)
+
+    async def finish_round(_pause_ns):
+        nonlocal now_ns
+        now_ns += 1
+        read_all(failing=[str(now_ns % 2), *stuck])  # The keys 0 and 1 fail in turns.
+
+    read_all(failing=[])
+    read_all(failing=["0", *stuck])
+    prober = Prober(health, Mock(), workload, Mock(now_ns=lambda: now_ns), Random(0), finish_round)
+
+    assert [failure.key for failure in trio.run(prober.probe_keys, 45)] == stuck
