@@ -8,11 +8,14 @@ A `gid` is the global ID of a transaction. A branch is *in doubt* from its prepa
 `settled_by_ns` says which transactions must be finished when the run ends, and which may still be under way.
 """
 
+from bisect import bisect_left
 from collections import Counter
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.event_types.transactions import (
     Aborted,
     Began,
@@ -26,7 +29,7 @@ from chaosctl.analysis.history.event_types.transactions import (
     TransactionEvent,
     VotedNo,
 )
-from chaosctl.analysis.history.events import E, events_of, group_by_node
+from chaosctl.analysis.history.events import E, events_of, group_by_node, node_events
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.support.units import NS_PER_S
 
@@ -185,6 +188,25 @@ def last_activity_ns(recording: Recording) -> dict[str, int]:
     """Return when a node last worked on each transfer. This tells a slow transfer from one that is stuck."""
     steps = events_of(recording, Began, Decided, Prepared, VotedNo, Committed, Aborted, EmptyRollback, Ended)
     return {transfer_id_of(step.gid): step.time for step in steps}
+
+
+def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[Call]:
+    """Leave out one failure for each transaction that was aborted meanwhile because it waited too long for a lock.
+
+    Clients of a healthy system collide. But then one of them wins, so that kind of operation must also have succeeded.
+    """
+    aborts_ns = sorted(
+        row.time for row in node_events(recording, "decided") if row.fields.get("cause") == "lock-timeout"
+    )
+    served = {call.invoked.f for call in calls if call.outcome == "ok"}
+    failures = [call for call in calls if call.outcome == "fail" and not call.is_answered and call.invoked.f in served]
+    conflicts = set()
+    for call in sorted(failures, key=lambda call: call.ended_ns):
+        first = bisect_left(aborts_ns, call.invoked.time)
+        if first < len(aborts_ns) and aborts_ns[first] <= call.ended_ns:
+            conflicts.add(call.invoked.index)
+            del aborts_ns[first]
+    return [call for call in calls if call.invoked.index not in conflicts]
 
 
 def _add_branches(transactions: dict[str, Transaction], node: str, events: list[TransactionEvent]) -> None:

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
+from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.phases import Side
 from chaosctl.analysis.metrics.demand import Demand, Sample
 from chaosctl.analysis.metrics.outages import Outage
@@ -81,7 +82,20 @@ def _is_chance(demand: Demand, outage: Outage, samples: list[Sample]) -> bool:
         return False
     calls = [sample.call.invoked for sample in demand.samples if is_inside(sample)]
     length = sum(outage.f in ("", call.f) and (not outage.side or call.node in outage.side.nodes) for call in calls)
+    usual_errors = {str(each.call.last.error) for each in samples if not is_inside(each)}
+    if all(call.error not in ("", "net-timeout") and str(call.last.error) in usual_errors for call in outage.calls):
+        # Operations that wait together and get the usual error, as in one deadlock, are not independent failures.
+        length = min(length, _count_in_a_row(outage.calls))
     return bool(len(samples) * (sum(others) / len(others)) ** length >= MIN_CHANCE)
+
+
+def _count_in_a_row(calls: Sequence[Call]) -> int:
+    """Return the largest number of these operations of which no two overlap."""
+    count = free_ns = 0
+    for call in sorted(calls, key=lambda call: call.ended_ns):
+        if call.due_ns >= free_ns:
+            count, free_ns = count + 1, call.ended_ns
+    return count
 
 
 def _between(start_ns: int, end_ns: int, outages: list[Outage]) -> Iterator[tuple[int, int]]:

@@ -13,7 +13,7 @@ if it got no answer in time, or a slow one. Four rules turn operations into samp
 3. An operation that hangs until a fault ends, and is answered then, is no success of the system during that fault
    (`Demand._make_sample`).
 4. The start of a cluster is no outage. Operations that failed before its first answer are left out, unless the first
-   fault started before that answer and while they were under way.
+   fault started before that answer and while they were under way. A conflict over a lock is no part of the start.
 """
 
 from bisect import bisect_left, bisect_right
@@ -29,6 +29,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.refusals import lasting_refusals
+from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.support.units import to_ns
 
 SLOW_FACTOR = 4
@@ -101,7 +102,9 @@ class Demand:
         needless = {call.invoked.index for refusal in lasting_refusals(recording) for call in refusal.calls}
         calls = (call.as_unanswered() if call.invoked.index in needless else call for call in workload_calls(recording))
         all_calls = sorted(calls, key=lambda call: call.due_ns)
-        self.startup_end_ns, self._startup_failures = _startup(all_calls, self.phases)
+        self.startup_end_ns, self._startup_failures = _startup(
+            without_lock_conflicts(recording, all_calls), self.phases
+        )
         self.calls = [call for call in all_calls if not self.is_left_out(call)]
         """The operations that count, in the order in which they were due."""
         self.calls_by_route: dict[Route, list[Call]] = {}

@@ -12,6 +12,7 @@ It is then enough that the system worked at some time in the run.
 """
 
 from collections.abc import Iterator
+from itertools import groupby
 from math import ceil
 from typing import NamedTuple
 
@@ -21,7 +22,9 @@ from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.leadership import leader_sets_between
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import ORDINARY_REFUSALS, FaultRow
+from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.history.trials import TrialEnded
+from chaosctl.analysis.metrics.degradation import MIN_STREAKS
 from chaosctl.analysis.verdict.advice import advice_on_failures, error_text, load_key
 from chaosctl.analysis.verdict.overload import why_overloaded
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -82,7 +85,7 @@ def _window_before(recording: Recording, fault_ns: int) -> _Window:
     invoked = [call for call in calls_of(recording) if call.invoked.time < fault_ns]
     finished = [call for call in invoked if call.completed and call.ended_ns < fault_ns]
     calls = [call for call in _without_healthy_refusals(finished) if call.ended_ns >= start_ns]
-    return _Window(start_ns, fault_ns, calls)
+    return _Window(start_ns, fault_ns, without_lock_conflicts(recording, calls))
 
 
 def _may_hit_startup(recording: Recording, fault: FaultRow) -> bool:
@@ -111,6 +114,8 @@ def _problems_in_window(recording: Recording, window: _Window) -> Iterator[str]:
         # Waiting helps only a system that is still starting. Operations that time out may just need longer.
         may_be_starting = fault_ns - _startup_end_ns(recording) < MAX_STARTUP_NS and last_failure.error != "net-timeout"
         advice = startup_advice if may_be_starting else advice_on_failures(recording, failures) or startup_advice
+        if last_failure.error != "net-timeout" and _alternates(calls, last_failure):
+            advice = f"Failures and successes alternate. Reduce {load_key(recording)}, or remove the error's cause."
         yield f"Only {success_count} of {len(calls)} operations succeeded {when} ({error_text(last_failure)}). {advice}"
 
     needs_leader = recording.info.leader_event is not None
@@ -143,6 +148,12 @@ def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
         if not is_refusal_of_follower and call.error not in ORDINARY_REFUSALS:
             remaining_calls.append(call)
     return remaining_calls
+
+
+def _alternates(calls: list[Call], failure: Call) -> bool:
+    """Return whether a node failed such operations again and again between successes. A start-up ends only once."""
+    alike = [call for call in calls if (call.invoked.node, call.invoked.f) == (failure.invoked.node, failure.invoked.f)]
+    return sum(has_failed for has_failed, _ in groupby(call.outcome != "ok" for call in alike)) >= MIN_STREAKS
 
 
 def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
