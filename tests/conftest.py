@@ -125,7 +125,7 @@ def every_third(rows: Iterable[Any]) -> list[Any]:
 def is_as_expected(verdict: VerdictDocument, violates: Iterable[str] = ()) -> bool:
     """Return whether a run ended as its file expects, in everything that needs no fast machine.
 
-    A disturbed run decides no threshold on times, and may only suspect that something is overdue. But the checks in
+    A disturbed run may leave thresholds undecided, and may only suspect that something is overdue. But the checks in
     `violates` must still find the bug of a broken system, and a correct one must pass some check and fail none.
     """
     if verdict.as_expected or not verdict.disturbance:

@@ -17,6 +17,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, pairwise
+from math import inf
 from typing import ClassVar, NamedTuple, get_args
 
 from chaosctl.analysis.history.calls import Call
@@ -152,6 +153,13 @@ class LatencyMax(LatencyP50):
     percent: ClassVar[int] = 100
 
 
+def latency_percentile_ms(recording: Recording, selection: Slice, percent: float) -> float:
+    """Return any percentile of a slice that has answers. Beyond the measured ones, it is 0 or infinite."""
+    if not 0 < percent <= 100:
+        return inf if percent > 0 else 0
+    return _latencies_by_slice(recording)[selection].percentile(percent) / NS_PER_MS
+
+
 def _successes_by_slice(demand: Demand, observed: Observed) -> Counter[Slice]:
     """Count the successful operations of each slice, in the phase in which they completed."""
     successes = Counter[Slice]()
@@ -183,7 +191,7 @@ class _Latencies(NamedTuple):
             shortest_cut_off_ns=next(cut_off_ns, END_OF_TIME) if cut_off else END_OF_TIME,
         )
 
-    def percentile(self, percent: int) -> float:
+    def percentile(self, percent: float) -> float:
         """Return the percentile by nearest rank, so that it is always a latency that was measured."""
         total_weight = self.cumulative_weights[-1]
         rank = bisect_left(self.cumulative_weights, percent * total_weight / 100)

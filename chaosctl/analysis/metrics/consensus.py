@@ -34,6 +34,7 @@ class PrematureBeliefs:
     The value may still be chosen later, so no check fails. A correct proposer or learner never does this.
     """
 
+    depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "beliefs"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()

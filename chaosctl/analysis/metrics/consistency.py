@@ -85,6 +85,7 @@ class StaleReads:
     A run without stale reads need not be linearizable: the check `linearizable` decides that.
     """
 
+    counts_violations: ClassVar[bool] = True
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side")

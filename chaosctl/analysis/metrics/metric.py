@@ -45,11 +45,13 @@ Dimension = Literal["phase", "side", "f", "node"]
 class Metric(Protocol):
     """What a metric class must have. `chaosctl list` prints its docstring.
 
-    Three more class attributes are optional:
+    Four more class attributes are optional:
 
     - `needs`: what an experiment must have for this metric, such as a leader (see `needs.py`).
     - `types`: the kinds into which the metric splits its value, such as the causes of aborts.
     - `depends_on_time`: False if a slow machine cannot make the value worse in a correct system, as with lost writes.
+    - `counts_violations`: True if the value depends on time, but a system that promises 0 keeps that on any machine,
+      as with stale reads.
 
     `chaosctl validate` uses the first two to reject a threshold that could never have a value.
     """

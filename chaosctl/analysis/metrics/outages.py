@@ -42,10 +42,10 @@ class LongestUnavailability:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest outage of each slice. `extra` has its `f`, `side` and `start_ns`."""
         demand = demand_of(observed.recording)
-        outages_by_slice = _outages_by_slice(demand)
+        by_slice = outages_by_slice(demand)
         values = []
         for selection, samples in demand.by_slice.items():
-            outages = outages_by_slice[selection._replace(phase=ALL)]
+            outages = by_slice[selection._replace(phase=ALL)]
             # Clients may be idle between the last failure and the repair. Only an answer shows that an outage is over.
             until_answers = [(each.start_ns, each.next_answer_ns or demand.phases.end_ns) for each in outages]
             is_cut_off = bool(demand.phases.cut_off_by_repair(until_answers, selection.phase))
@@ -109,7 +109,7 @@ def outages_of(demand: Demand, f: str = "") -> list[Outage]:
     return outages
 
 
-def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Outage]]:
+def outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Outage]]:
     """Return the outages of each slice of the phase `all`. One for all kinds of operation has those of each kind."""
     by_slice: defaultdict[Slice, list[Outage]] = defaultdict(list)
     for (f, node), calls in demand.calls_by_route.items():

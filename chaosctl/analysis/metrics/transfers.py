@@ -33,6 +33,7 @@ from chaosctl.analysis.metrics.needs import AnyOf
 class FracturedReads:
     """Share of audits that saw a part of a transfer without another part."""
 
+    counts_violations: ClassVar[bool] = True
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)

@@ -8,5 +8,6 @@ Start reading at `decide`, which uses the other modules:
 - `thresholds`: whether the metrics meet the thresholds in the experiment file.
 - `coverage`, `steady_state` and `overload`: whether the run tested anything.
 - `machine`: whether a busy machine disturbed the run.
+- `margins`: how far that can have moved a metric.
 - `advice`: what the user can change to turn an unknown result into a verdict.
 """

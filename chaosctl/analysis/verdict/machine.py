@@ -8,10 +8,9 @@ records three events:
 - `MessagesLate`: messages were late on average.
 - `RateNotKept`: chaosctl sent operations later than the workload's rate requires.
 
-A run with these is *disturbed*. Its metrics may be off by any amount: one late heartbeat may start an outage
-that lasts for the rest of a fault. So one rule holds. A disturbed run is repeated with a *slowdown*, a factor that
-stretches all times of the experiment, if that is possible (`runner/slow_motion.py`). Otherwise reports mark its times
-and rates, and its thresholds on them are unknown. Violations still fail.
+A run with these is *disturbed*. It is repeated with a *slowdown*, a factor that stretches all times of the experiment,
+if that is possible (`runner/slow_motion.py`). Otherwise reports mark its times and rates, and a threshold on them is
+unknown if the disturbance can explain its margin (`margins.py`). Violations still fail.
 
 For checks that wait for something to happen, `time_lost_ns` tells how much of an interval does not count.
 """
@@ -32,8 +31,8 @@ MAX_LOST_SHARE = 0.05
 """For a user's system, chaosctl only assumes a short timeout. Delays beyond it disturb no run if each is brief and they
 cost at most this share of the run. Most machines have a few of those."""
 
-MAX_ADVISED_SLOWDOWN = 100
-"""We advise no greater slowdown. With this one, a run of 5 s already takes more than 8 minutes."""
+MAX_ADVISED_SLOWDOWN = 20
+"""We advise no greater slowdown. A run of 5 s would take minutes, and meet even longer delays in that time."""
 
 SCRIPT_ORDER_KEY = "workload.script"
 """`MachineBusy.timeout_key` names the setting that a delay exceeded. This value stands for no timeout at all.
@@ -59,13 +58,13 @@ def time_lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns:
 def lost_to_delays_ns(delays: Iterable[Delay], start_ns: int, end_ns: int, min_delay_ns: float) -> int:
     """Return how much of an interval these delays disturbed. The runner calls this before there is a recording."""
     total_ns = 0
-    for disturbed_from_ns, disturbed_until_ns in _disturbed_spans(delays, min_delay_ns):
+    for disturbed_from_ns, disturbed_until_ns in disturbed_spans(delays, min_delay_ns):
         overlap_ns = min(disturbed_until_ns, end_ns) - max(disturbed_from_ns, start_ns)
         total_ns += max(0, overlap_ns)
     return total_ns
 
 
-def _disturbed_spans(delays: Iterable[Delay], min_delay_ns: float) -> list[Span]:
+def disturbed_spans(delays: Iterable[Delay], min_delay_ns: float = 0) -> list[Span]:
     """Return the intervals that delays disturbed."""
     return merge_spans(
         (round(start_ns), round(start_ns + DELAY_COST * length_ns))

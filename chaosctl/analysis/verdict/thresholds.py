@@ -8,18 +8,20 @@ Its result is unknown in three cases:
 
 - The selection matches no value of the run, or several.
 - The run has only a lower bound, and a higher value would change the result. "At least 2 s" says nothing about max = 3.
-- A busy machine disturbed the run (see `machine.py`), and the metric depends on time.
+- A busy machine disturbed the run by enough to explain the margin between value and threshold (see `margins.py`).
 """
 
 from collections.abc import Sequence
+from math import inf
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.measurements import MeasuredValue, RunMetrics
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.metrics import depends_on_time
+from chaosctl.analysis.metrics import METRICS, load
 from chaosctl.analysis.verdict.machine import describe_disturbance
+from chaosctl.analysis.verdict.margins import idle_range
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import SIDES, Threshold
 
@@ -30,8 +32,8 @@ def judge_thresholds(
     """Return each threshold with what was measured; unknown where the machine may have changed the result."""
     results = [_judge_threshold(threshold, metrics) for threshold in thresholds]
     disturbance = describe_disturbance(recording)
-    for judged in results:
-        if disturbance and _machine_may_explain(judged):
+    for threshold, judged in zip(thresholds, results, strict=True):
+        if disturbance and _machine_may_explain(threshold, judged, metrics, recording):
             judged.is_suspected = judged.result == Verdict.FAIL  # It may still be a real failure.
             judged.result = Verdict.UNKNOWN
             judged.why = disturbance
@@ -39,13 +41,27 @@ def judge_thresholds(
     return results
 
 
-def _machine_may_explain(judged: ThresholdResult) -> bool:
+def _machine_may_explain(
+    threshold: Threshold, judged: ThresholdResult, metrics: RunMetrics, recording: Recording
+) -> bool:
     """Return whether the result of a disturbed run could be different on an idle machine."""
-    if judged.value is None or depends_on_time(judged.metric):
+    if judged.value is None or not judged.samples:
         return True
-    # The metric counts damage, such as lost writes. Delays cause none, so a value above `max` is a real failure.
-    # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
-    return judged.min is not None and judged.value < judged.min
+    minimum = -inf if threshold.min is None else threshold.min
+    maximum = inf if threshold.max is None else threshold.max
+    metric = load(threshold.metric)
+    if not getattr(metric, "depends_on_time", True) or (getattr(metric, "counts_violations", False) and maximum == 0):
+        # The metric counts damage, such as lost writes. Delays cause none, so `max` is decided as a check would be.
+        # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
+        return judged.value < minimum
+    if threshold.metric not in METRICS:
+        return True  # We cannot know what a delay does to the user's own metric.
+
+    [measured] = _select_type(threshold, _select_slice(threshold, metrics))
+    low, high = idle_range(metric, measured, recording)
+    is_always_met = minimum <= low and high <= maximum
+    is_always_missed = high < minimum or maximum < low
+    return not (is_always_met or is_always_missed)
 
 
 def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:

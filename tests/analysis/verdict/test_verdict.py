@@ -10,6 +10,7 @@ import pytest
 
 from chaosctl.analysis import checks
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import ExpectTable, Threshold
@@ -255,7 +256,7 @@ def test_late_messages_hide_no_failed_check():
 
 
 ONE_STALL = "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=50e6 timeout_key=wait delays=[[1e9,60e6]]"
-RATE_NOT_KEPT = "!runner rate_not_kept late=9 due=100 lag_ns=200e6"
+RATE_NOT_KEPT = "!runner rate_not_kept late=9 due=100 lag_ns=60e6"
 
 
 @pytest.mark.parametrize("pattern", ["raft", ""], ids=["pattern", "program"])
@@ -263,19 +264,28 @@ RATE_NOT_KEPT = "!runner rate_not_kept late=9 due=100 lag_ns=200e6"
 @pytest.mark.parametrize(
     ("metric", "bounds", "on_idle_machine", "on_busy_machine"),
     [
-        ("availability", {"min": 0.1}, "pass", "unknown"),
-        ("availability", {"min": 0.99}, "fail", "unknown"),
-        ("takeover-time", {"max": 0.01}, "fail", "unknown"),
+        ("availability", {"min": 0.1}, "pass", "pass"),
+        ("availability", {"min": 0.51}, "fail", "unknown"),
+        ("availability", {"max": 0.51}, "pass", "unknown"),
+        ("availability", {"min": 0.99}, "fail", "fail"),
+        ("takeover-time", {"max": 1}, "pass", "pass"),
+        ("takeover-time", {"max": 0.501}, "pass", "unknown"),
+        ("takeover-time", {"max": 0.4}, "fail", "unknown"),
+        ("takeover-time", {"max": 0.01}, "fail", "fail"),
+        ("elections", {"max": 3}, "pass", "pass"),
+        ("elections", {"max": 0}, "fail", "unknown"),
+        ("premature-beliefs", {"max": 0.5}, "pass", "pass"),
+        ("stale-reads", {"max": 0}, "fail", "fail"),
         ("lost-writes", {"max": 0.4}, "fail", "fail"),
         ("lost-writes", {"min": 0.4}, "pass", "pass"),
         ("lost-writes", {"min": 0.6}, "fail", "unknown"),  # Delays may have hidden the bug.
     ],
 )
-def test_a_disturbed_run_says_so_and_decides_no_threshold_on_times_or_rates(
+def test_a_disturbed_run_says_so_and_withholds_only_margins_that_it_can_explain(
     *, metric, bounds, on_idle_machine, on_busy_machine, pattern, event
 ):
     expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
-    measured = {metric: _metric(0.5)}
+    measured = {metric: _metric(0.5, samples=100)}
 
     idle = _judge(_served_run(ONE_LEADER, pattern=pattern), expect, metrics=measured)
     busy = _judge(_served_run(ONE_LEADER, pattern=pattern).events(event), expect, metrics=measured)
@@ -286,11 +296,37 @@ def test_a_disturbed_run_says_so_and_decides_no_threshold_on_times_or_rates(
     assert (busy.thresholds[0].why == busy.disturbance) == (on_busy_machine == "unknown")
 
 
+@pytest.mark.parametrize(
+    ("outage_from_ms", "threshold", "result"),
+    [
+        (1100, Threshold(metric="availability", min=0.9), "unknown"),  # The stall at 1 s may have started the outage.
+        (3000, Threshold(metric="availability", min=0.9), "fail"),
+        (1100, Threshold(metric="longest-unavailability", max=1), "unknown"),
+        (3000, Threshold(metric="longest-unavailability", max=1), "fail"),
+        (3000, Threshold(metric="latency-p50", max=11), "pass"),  # All answers take 10 ms, and few met the stall.
+        (3000, Threshold(metric="latency-p50", max=9), "fail"),
+        (3000, Threshold(metric="latency-max", max=11), "unknown"),
+    ],
+)
+def test_a_stall_explains_only_the_operations_and_outages_that_it_met(outage_from_ms, threshold, result):
+    run = RecordingBuilder(ONE_STALL)
+    for at_ms in range(0, END_MS, 50):
+        run.call("echo", at_ms, at_ms + 10, "fail:crash" if 0 <= at_ms - outage_from_ms < 3000 else "ok")
+    recording = run.recording()
+    verdict = judge(recording, ExpectTable(thresholds=[threshold]), [], measure_all(recording))
+    assert verdict.thresholds[0].result == result
+
+
+def test_no_absurd_slowdown_is_advised():
+    verdict = _judge(_served_run(ONE_LEADER).events(f"{ONE_STALL} slowdown_needed=98"))
+    assert verdict.disturbance.endswith("Stop other programs and repeat.")
+
+
 @pytest.mark.parametrize(("count", "length_ms", "verdict"), [(1, 60, "fail"), (1, 150, "unknown"), (9, 60, "unknown")])
 def test_a_timeout_that_is_only_assumed_tolerates_a_few_brief_stalls(count, length_ms, verdict):
     delays = msgspec.json.encode([(number * 500 * MS, length_ms * MS) for number in range(count)]).decode()
     busy = f"!runner machine_busy process=n2 delay_ns={length_ms * MS} timeout_ns={50 * MS} delays={delays}"
-    expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.9)])
+    expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.51)])
     result = _judge(_served_run(ONE_LEADER).events(busy), expect, metrics={"availability": _metric(0.5)})
     assert (result.verdict, bool(result.disturbance)) == (verdict, verdict == "unknown")
 

@@ -1,0 +1,154 @@
+"""Estimates between which values a metric of a disturbed run would have been on an idle machine.
+
+A delay (see `machine.py`) can move a value in both directions, but not equally far:
+
+    delay      ▓▓▓▓
+    hidden     |--|                  The system may have failed here unseen, so the value may be too good.
+    harmed     |----------|- - -|    Queues drain. An outage that begins here counts in full. It may be too bad.
+
+For example, a delay of 0.1 s in a run of 10 s hides 1 % of it, and harms 3 %. An availability of 0.8 then stands for
+0.79 to 0.83. The metric's `unit` and `better` say how such times translate into its values.
+"""
+
+from math import ceil, inf
+from typing import NamedTuple, cast
+
+from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import PhaseName
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
+from chaosctl.analysis.metrics.clients import LatencyP50, latency_percentile_ms
+from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.metric import Metric
+from chaosctl.analysis.metrics.outages import outages_by_slice
+from chaosctl.analysis.verdict.machine import DELAY_COST, disturbed_spans
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
+
+FASTEST_LINK_NS = NS_PER_MS
+"""No link between processes is faster. So messages that are 2 ms late make a system at most three times as slow."""
+
+MAX_HOPS = 10
+"""We assume that an operation or an election waits for at most this many messages in a row."""
+
+NS_PER_UNIT = {"s": NS_PER_S, "ms": NS_PER_MS}
+
+
+class _Effect(NamedTuple):
+    """How far the machine may have moved a value in one direction."""
+
+    share: float
+    """Of the time or of the operations that the value covers."""
+    time_ns: float
+    """Of a single duration."""
+
+
+def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) -> tuple[float, float]:
+    """Return the lowest and the highest value that the measured disturbance can explain."""
+    value = measured.value
+    assert value is not None, "a missing value has no range"
+    hidden, harmed = _effects(measured, recording)
+    stretch = 1 + _lateness_ns(recording) / FASTEST_LINK_NS
+
+    low, high = 0.0, inf
+    match metric.unit, metric.better:
+        case "s" | "ms", "lower":
+            unit_ns = NS_PER_UNIT[metric.unit]
+            low, high = value - harmed.time_ns / unit_ns, value + hidden.time_ns / unit_ns
+            if isinstance(metric, LatencyP50):
+                # A delay that touches 3 % of the answers moves the median by at most 3 percentiles, however long it is.
+                selection = _slice_of(measured)
+                low = max(low, latency_percentile_ms(recording, selection, metric.percent - 100 * harmed.share))
+                high = min(high, latency_percentile_ms(recording, selection, metric.percent + 100 * hidden.share))
+            low /= stretch
+        case "share", "higher":
+            low, high = value - hidden.share, min(1, value * stretch + harmed.share)
+        case "share", "lower":  # Late messages can cause every single conflict or stale read.
+            low, high = value - harmed.share if stretch == 1 else 0, min(1, value + hidden.share)
+        case "1/s", "higher":
+            low, high = value * (1 - hidden.share), _extrapolated(value * stretch, harmed.share)
+        case "operations", _ if stretch == 1:
+            touched = _extrapolated(measured.samples, harmed.share) - measured.samples
+            low, high = value - touched, value + touched
+        case _, "lower":  # A cost, such as elections. A delay can cause any number of them, and hide one.
+            high = _extrapolated(value, hidden.share) + len(_hidden_spans(recording))
+    return max(0, low), high
+
+
+def _effects(measured: MeasuredValue, recording: Recording) -> tuple[_Effect, _Effect]:
+    """Return how much of a value the machine has hidden, and how much it has harmed."""
+    hidden, harmed = _hidden_spans(recording), _harmed_spans(recording)
+    lags = events_of(recording, RateNotKept)
+    lag_ns = sum(event.lag_ns for event in lags)
+    lagged_share = sum(event.late for event in lags) / measured.samples  # All of them may lie in this slice.
+    late_ns = MAX_HOPS * _lateness_ns(recording)
+    timed_out_share = late_ns / to_ns(recording.info.timeout)
+
+    # Operations lag because of the delays, so the larger of the two effects counts, and not their sum.
+    hidden_share = max(_share_within(hidden, measured, recording), lagged_share)
+    harmed_share = max(_share_within(harmed, measured, recording), DELAY_COST * lagged_share) + timed_out_share
+    # A duration looks too short only if delays hide its start or its end. But each delay can add to it.
+    two_longest_ns = sum(sorted(end_ns - start_ns for start_ns, end_ns in hidden)[-2:])
+    return (
+        _Effect(min(1, hidden_share), max(two_longest_ns, lag_ns) + late_ns),
+        _Effect(min(1, harmed_share), max(total_length_ns(harmed), DELAY_COST * lag_ns)),
+    )
+
+
+def _hidden_spans(recording: Recording) -> list[Span]:
+    delays = (delay for event in events_of(recording, MachineBusy) for delay in event.delays)
+    return merge_spans((round(start_ns), round(start_ns + length_ns)) for start_ns, length_ns in delays)
+
+
+@cached_per_recording
+def _harmed_spans(recording: Recording) -> list[Span]:
+    delays = [delay for event in events_of(recording, MachineBusy) for delay in event.delays]
+    spans = disturbed_spans(delays)
+    if spans and recording.info.is_scripted:  # With its steps in another order, a script tells another story.
+        return merge_spans([*spans, (min(spans[0][0], recording.info.end_ns), recording.info.end_ns)])
+
+    # One late heartbeat may start an outage that lasts for the rest of a fault.
+    outages = []
+    for selection, of_slice in outages_by_slice(demand_of(recording)).items():
+        under_way_ns = _slowest_answer_ns(recording, selection)
+        outages += [
+            (outage.start_ns, outage.end_ns)
+            for outage in of_slice
+            if overlapping_spans(spans, (outage.start_ns, outage.start_ns + under_way_ns))
+        ]
+    return merge_spans([*spans, *outages])
+
+
+def _share_within(spans: list[Span], measured: MeasuredValue, recording: Recording) -> float:
+    """Return the share of a value's phase, or of its operations if that is more, that these spans touch."""
+    demand = demand_of(recording)
+    phase = demand.phases.spans(measured.phase)
+    share = total_length_ns(intersect_spans(spans, phase)) / total_length_ns(phase) if phase else 1
+    if samples := demand.by_slice.get(_slice_of(measured)):
+        under_way_ns = _slowest_answer_ns(recording, _slice_of(measured))
+        touched_weight = sum(
+            sample.weight
+            for sample in samples
+            if overlapping_spans(spans, (sample.time_ns, min(sample.call.ended_ns, sample.time_ns + under_way_ns)))
+        )
+        share = max(share, touched_weight / sum(sample.weight for sample in samples))
+    return ceil(share * measured.samples) / measured.samples  # Of five samples, even a short delay can change one.
+
+
+def _slowest_answer_ns(recording: Recording, selection: Slice) -> int:
+    """An operation that had hung for longer than this when a delay began did not fail because of it."""
+    samples = demand_of(recording).by_slice.get(selection, ())
+    return max((sample.call.elapsed_ns for sample in samples if sample.is_available(selection)), default=1)
+
+
+def _slice_of(measured: MeasuredValue) -> Slice:
+    return Slice(cast("PhaseName", measured.phase), measured.side, measured.f, measured.node)
+
+
+def _lateness_ns(recording: Recording) -> float:
+    return sum(event.mean_ns for event in events_of(recording, MessagesLate))
+
+
+def _extrapolated(amount: float, missing_share: float) -> float:
+    return amount / (1 - missing_share) if missing_share < 1 else inf
