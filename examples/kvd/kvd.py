@@ -57,13 +57,14 @@ class Peer:
         """Return the answer, or None if there was none in time."""
         if time.monotonic() < self.silent_until:
             return None
+        local = self.local
         try:
-            if getattr(self.local, "connection", None) is None:
-                self.local.connection = HTTPConnection(self.address, timeout=TIMEOUT)
-            self.local.connection.request(method, path, body and json.dumps(body))
-            return json.loads(self.local.connection.getresponse().read())
+            if getattr(local, "connection", None) is None:
+                local.connection = HTTPConnection(self.address, timeout=TIMEOUT)
+            local.connection.request(method, path, body and json.dumps(body))
+            return json.loads(local.connection.getresponse().read())
         except (OSError, HTTPException):
-            self.local.connection = None
+            self.local = threading.local()  # Drop all connections, or each stale one would cost another pause.
             self.silent_until = time.monotonic() + PAUSE
             return None
 
