@@ -107,6 +107,24 @@ RAFT = (
         check="linearizable",
         schedule="raft/read-at-once",
     ),
+    # A leader checks the term of an acknowledgement, answers reads, and only then counts it, perhaps terms later.
+    Mutant(
+        pattern="raft",
+        name="stale-ack",
+        edits=(
+            Edit("Replica.on_appended", old="await self.answer_reads()", new="pass"),
+            Edit(
+                "Replica.on_appended",
+                old="node = appended.src",
+                new="""
+                await self.answer_reads()
+                node = appended.src
+                """,
+            ),
+        ),
+        check="leader-completeness",
+        schedule="raft/stalled-ack",
+    ),
 )
 
 RAFT_CONTROLS = (

@@ -238,9 +238,10 @@ class Replica(Voter):
     async def on_appended(self, appended: Appended) -> None:
         """Update `match_index` and `next_index`. If the logs differ, go back and send earlier entries too."""
         await self.on_heartbeat_ack(appended)
+        await self.answer_reads()
+        # Check after these awaits: this node may lead a later term by now, with other entries at the same indexes.
         if self.state != LEADER or appended.term != self.current_term:
             return
-        await self.answer_reads()
         node = appended.src
         assert self.match_index[node] < self.next_index[node], "what a follower has is not sent again"
         if appended.success:
@@ -370,9 +371,11 @@ class Replica(Voter):
         leader = self.leader
         if self.announced_leader != leader and self.node_id in self.placement["store"]:
             self.announcement_count += 1
-            await self.send(self.node_id, LeaderIs(leader=leader or "", last=0, number=self.announcement_count))
+            number = self.announcement_count
+            await self.send(self.node_id, LeaderIs(leader=leader or "", last=0, number=number))
             # Note it after the send. While this task stalls, the next heartbeat must announce the leader in its place.
-            self.announced_leader = leader
+            if number == self.announcement_count:  # Else the store goes by a later announcement.
+                self.announced_leader = leader
 
 
 def log_key(index: int) -> str:

@@ -444,7 +444,9 @@ class Leadership:
             await self.voter.sleep(self.voter.options.heartbeat)
 
     async def begin_round(self) -> None:
-        """Send the next round of heartbeats."""
+        """Send the next round of heartbeats, if this node still leads the term."""
+        if self.is_over:
+            return
         await self.voter.send_heartbeats(self.rounds.begin())
         await self.answer_clients()
 
