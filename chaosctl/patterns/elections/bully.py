@@ -106,12 +106,12 @@ class Member(Role["BullyOptions"]):
             if self.coordinator == self.node_id:
                 await self.send_heartbeats()
             if self.suspicion.is_suspected():
-                await self.handle_silence()
+                self.handle_silence()
 
-    async def handle_silence(self) -> None:
+    def handle_silence(self) -> None:
         """Call an election if the coordinator is silent. A coordinator that no majority answers stops serving."""
         if self.coordinator == self.node_id:
-            await self.stop_serving("no-majority")
+            self.stop_serving("no-majority")
         else:
             self.coordinator = None
             self.spawn(self.start_election)
@@ -154,7 +154,7 @@ class Member(Role["BullyOptions"]):
 
     async def become_coordinator(self) -> None:
         """Become coordinator of a new term, and tell all members of lower rank."""
-        await self.stop_serving("elected-again")
+        self.stop_serving("elected-again")
         self.coordinator = None  # Until the new term is on disk, no heartbeat may have it.
         # A term divided by the number of members leaves its leader's rank, so no two members use the same term.
         # With three members, rank 1 uses only the terms 4, 7, 10, ... After term 5, it takes term 7.
@@ -206,7 +206,7 @@ class Member(Role["BullyOptions"]):
             self.term = term
             self.store.put("term", term)
             self.coordinator = None  # Before any await: no heartbeat of this member may have the new term.
-            await self.stop_serving("newer-term")
+            self.stop_serving("newer-term")
         await self.store.sync("term")
 
     # The majority rule.
@@ -250,13 +250,13 @@ class Member(Role["BullyOptions"]):
         if self.rounds.waiting and self.rounds.is_idle:
             await self.send_heartbeats()
 
-    async def stop_serving(self, why: str) -> None:
+    def stop_serving(self, why: str) -> None:
         """Stop serving, and refuse the clients that wait."""
         if self.is_serving:
             self.is_serving = False
             self.emit(SteppedDown(term=self.term, why=why))
         for request in self.rounds.pop_all_requests():
-            await self.refuse(request)
+            self.spawn(self.refuse, request)  # No await: the caller is in the middle of a change of state.
 
     # Clients.
 

@@ -208,7 +208,8 @@ class Holder(Role["LeaseOptions"]):
         self.store.put("asked", token)
         await self.store.sync("ask")  # After a crash, this token must not be used again: late grants would count.
 
-        self.request = LeaseRequest(token, sent_at=self.now())
+        if token > self.request.token:  # Else a later request has overtaken this one, and its grants must count.
+            self.request = LeaseRequest(token, sent_at=self.now())
         for grantor in self.grantors:
             await self.send(grantor, Ask(token=token))
 

@@ -109,7 +109,7 @@ class RingMember(Role["RingOptions"]):
     async def handle_silence(self) -> None:
         """Begin an election, because the leader or the last election is silent. A leader stops serving."""
         self.leader = None
-        await self.stop_serving("no-majority")
+        self.stop_serving("no-majority")
         await self.start_election()
 
     # The ring.
@@ -218,7 +218,7 @@ class RingMember(Role["RingOptions"]):
             self.term = term
             self.store.put("term", term)
             self.leader = None  # Before any await: no announcement of this member may have the new term.
-            await self.stop_serving("newer-term")
+            self.stop_serving("newer-term")
         await self.store.sync("term")  # After a crash, this member must not obey an older leader.
 
     # The announcement, and the majority rule.
@@ -273,13 +273,13 @@ class RingMember(Role["RingOptions"]):
         """Return whether these members are enough to serve: a majority of all, also of skipped ones."""
         return len(members) >= majority(len(self.members))
 
-    async def stop_serving(self, why: str) -> None:
+    def stop_serving(self, why: str) -> None:
         """Stop serving, and refuse the clients that wait."""
         if self.is_serving:
             self.is_serving = False
             self.emit(SteppedDown(term=self.term, why=why))
         for request in self.circuits.pop_all_requests():
-            await self.refuse(request)
+            self.spawn(self.refuse, request)  # No await: the caller is in the middle of a change of state.
 
     # Clients.
 

@@ -213,7 +213,8 @@ async def test_coordinator_without_a_majority_refuses_waiting_clients():
     for other in ("n1", "n2"):
         await role.on_alive_ack(AliveAck(src=other, term=role.term, round=1))
     await role.on_who_leads(WhoLeads(src="c1"))
-    await role.handle_silence()
+    role.handle_silence()
+    await calls.first_arguments("spawn")[-1]()
     assert [reply.code for reply in calls.replied] == [ErrorCode.TEMPORARILY_UNAVAILABLE]
     assert not role.is_serving
 
