@@ -221,10 +221,10 @@ class Proposer(Role["PaxosOptions"]):
 
     async def on_propose(self, propose: Propose) -> None:
         """Take a client's value. The client gets the chosen value as soon as this node knows it."""
-        if self.chosen is not None:
-            await self.reply(propose, ProposeOk(value=self.chosen))
+        if self.chosen is None and self.options.proposers == "distinguished" and await self.leave_to_another(propose):
             return
-        if self.options.proposers == "distinguished" and await self.leave_to_another(propose):
+        if self.chosen is not None:  # Perhaps only since we asked the others.
+            await self.reply(propose, ProposeOk(value=self.chosen))
             return
         self.waiting.append(propose)
         if len(self.waiting) == 1:
