@@ -270,6 +270,8 @@ class LeaderTerm:
         The loop asks the roster again after each pass. A silent standby blocks the commit until the arbiters have saved
         a view without it.
         """
+        if self.is_over:
+            return False  # The table outlasts this epoch, and may be a copy of the next leader's by now.
         for entry in entries:
             self.table.save(entry)
         await self.role.store.sync("commit")
@@ -303,6 +305,8 @@ class LeaderTerm:
                 await self.finish(remote)
             elif local is None:
                 await self.hand_out(remote.task)
+        if self.is_over:  # The standby must keep its table: this one may lack some of its entries.
+            raise RpcError(ErrorCode.ABORT, "another epoch")
 
         session = self.roster.begin_session(join.src, self.clock.now())
         entries = list(self.table.entries.values())
@@ -312,19 +316,22 @@ class LeaderTerm:
     async def ship_checkpoints(self) -> None:
         """Send checkpoints to all standbys. When all have one, workers may delete the results that are in it."""
         number = 0
-        while not self.is_over:
+        while True:
             await self.role.sleep(self.options.checkpoint)
+            if self.is_over:
+                return
             number += 1
             entries = list(self.table.entries.values())
             finished = set(self.finished)  # A copy: later results are not in this checkpoint.
+            # Read before the sync: a standby that joins meanwhile gets a newer table, and must refuse this one.
+            sessions = {standby: self.roster.sessions.get(standby, 0) for standby in self.standbys}
             await self.role.store.sync("checkpoint")
-            shipped = [await self.send_checkpoint(standby, number, entries) for standby in self.standbys]
+            shipped = [await self.send_checkpoint(standby, sessions[standby], number, entries) for standby in sessions]
             if all(shipped):
                 self.checkpointed |= finished
 
-    async def send_checkpoint(self, standby: str, number: int, entries: list[Entry]) -> bool:
+    async def send_checkpoint(self, standby: str, session: int, number: int, entries: list[Entry]) -> bool:
         """Send a checkpoint to a standby. Return whether it is on its disk."""
-        session = self.roster.sessions.get(standby, 0)
         checkpoint = Checkpoint(epoch=self.epoch, session=session, number=number, entries=entries)
         try:
             await self.role.rpc(standby, checkpoint, self.options.request_timeout, CheckpointOk)

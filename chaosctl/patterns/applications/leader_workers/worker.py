@@ -112,9 +112,9 @@ class Worker(Role[LeaderWorkersOptions]):
 
     async def on_recall(self, recall: Recall) -> None:
         """Tell a new leader which results and tasks are here."""
-        if self.is_over(recall.epoch):
-            return
         await self.obey(recall.epoch, recall.src)
+        if self.is_over(recall.epoch):  # Check after the sync: a newer leader may come during it.
+            return
         unfinished = [HeldTask(task, job.fence) for task, job in self.jobs.items()]
         await self.reply(recall, Recalled(epoch=recall.epoch, held=[*self.results.values(), *unfinished]))
 
