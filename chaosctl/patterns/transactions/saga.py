@@ -229,9 +229,8 @@ class ResourceManager(Role["SagaOptions"]):
         try:
             await self.carry_out(request)
         except RpcError as error:
-            if error.code == ErrorCode.ABORT:
-                await self.refuse(request.gid)
-            raise
+            if error.code != ErrorCode.ABORT or await self.refuse(request.gid):
+                raise
         await self.reply(request, Done())
 
     async def carry_out(self, request: Execute) -> None:
@@ -265,15 +264,17 @@ class ResourceManager(Role["SagaOptions"]):
         """Return whether the step comes after its compensation. Seata calls such a step suspended."""
         return fence == Fence.COMPENSATED
 
-    async def refuse(self, gid: str) -> None:
-        """Save that the step is refused.
+    async def refuse(self, gid: str) -> bool:
+        """Save that the step is refused. Return False if it is too late: a duplicate has executed it meanwhile.
 
-        Otherwise a duplicate could arrive when the account has enough money, and execute a step that the orchestrator
+        Without this, a duplicate could arrive when there is enough money, and execute a step that the orchestrator
         was told had failed. This needs a transaction of its own, because the refusal rolled back that of the step.
         """
         async with self.database.transaction("refuse") as transaction:
-            if await self.lock_fence(transaction, gid) is None:
+            fence = await self.lock_fence(transaction, gid)
+            if fence is None:
                 await transaction.put(f"fence/{gid}", Fence.REFUSED)
+        return fence != Fence.EXECUTED
 
     async def on_compensate(self, compensate: Compensate) -> None:
         """Undo a step once. If the step has not arrived, only set the fence.

@@ -448,6 +448,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         """Carry out the manager's decision; return when it is on disk."""
         await self.report_contradiction(gid, outcome)
         await self.commit_or_abort(gid, outcome)
+        await self.report_contradiction(gid, outcome)  # An operator may have decided while we waited for the database.
 
     async def commit_or_abort(self, gid: str, outcome: Outcome) -> None:
         """Commit or roll back; return when that is on disk.
@@ -469,6 +470,8 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         if command not in (Outcome.COMMIT, Outcome.ABORT):
             return
         for gid in tuple(self.database.prepared()):
+            if gid not in self.database.prepared():
+                continue  # The manager's decision came while we ended an earlier one.
             self.store.put(f"heuristic/{gid}", command)
             self.emit(HeuristicDecision(gid=gid, decision=command, cause=Cause.HEURISTIC_DECISION), durable=True)
             await self.store.sync("heuristic")

@@ -11,6 +11,7 @@ from tests.patterns.runs import (
     crash_at,
     final_balances,
     sent_messages,
+    stall_at,
     syncing_nodes,
     transfer,
     types_between_nodes,
@@ -86,3 +87,11 @@ def test_participant_crash_repeats_no_effect(node, step, simulate):
     run = simulate(SAGA, overrides=[REFUSED_TRANSFER, with_faults(crash_at(f"{node}/resource-manager.{step}"))])
     assert run.verdict != "fail", run.why
     assert final_balances(run) == {"a0": 100, "a1": 100}
+
+
+def test_step_is_not_refused_once_a_duplicate_has_executed_it(simulate):
+    """While the refusal stalls, a second transfer makes room in a1, and the repeated step succeeds."""
+    script = with_script(transfer(11), transfer(5, source="a1", dest="a0", at="230ms"))
+    run = simulate(SAGA, overrides=[script, with_faults(stall_at("n3/resource-manager.refuse:pre", "300ms"))])
+    assert final_balances(run) == {"a0": 94, "a1": 106}
+    assert "error" not in types_between_nodes(run)

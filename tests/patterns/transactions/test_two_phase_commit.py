@@ -276,3 +276,24 @@ def test_missing_commit_messages_fail_the_availability_threshold(simulate):
     with installed(Mutant("two-phase-commit", "commits-when-asked", (skip_commit_message,))):
         run = simulate("two-phase-commit/rows-unlocked")
     assert failure_names(run.finished.verdict) == {"availability"}
+
+
+# An operator and the manager decide at the same time.
+
+
+def test_operator_who_overtakes_a_stalled_commit_is_reported(simulate_transfer):
+    stall = stall_at("n2/resource-manager.commit-prepared:pre", "30ms")
+    run = simulate_transfer(stall, heuristic_decision("abort", at="220ms"))
+    assert outcomes_by_node(run) == {"n2": {"aborted"}, "n3": {"committed"}}
+    assert len(run.events("heuristic_mixed")) == 1
+
+
+def test_operator_decides_nothing_that_the_manager_has_ended_meanwhile(simulate_transfer):
+    late_commits = {"kind": "delay", "message": "commit", "amount": "30ms", "at": "100ms", "duration": "300ms"}
+    run = simulate_transfer(
+        late_commits,
+        heuristic_decision("commit", at="220ms"),
+        stall_at("n2/resource-manager.heuristic:post", "100ms"),
+        overrides=[with_script(transfer(10), transfer(10, source="a2", dest="a3"))],
+    )
+    assert len(run.events("heuristic_decision")) == 1
