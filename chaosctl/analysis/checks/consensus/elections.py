@@ -33,11 +33,13 @@ from chaosctl.analysis.history.event_types.consensus import (
     LeaderClaim,
     LeaderSeen,
     LeaseRenewed,
+    MembersChanged,
     TermEvent,
     Voted,
 )
 from chaosctl.analysis.history.events import events_of, group_by_node, incarnation_of, node_events
 from chaosctl.analysis.history.leadership import leader_changes, leader_sets_between, view_changes
+from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, violated
@@ -108,19 +110,26 @@ class QuorumBacked:
             if vote.node in recording.info.hosts_of(vote.role):
                 votes[vote.term, vote.candidate].setdefault(vote.node, vote)
 
-        leaders = events_of(recording, BecameLeader, LeaseRenewed)
-        for leader in leaders:
+        membership = Membership(quorum)
+        events: list[BecameLeader | MembersChanged] = events_of(recording, BecameLeader, LeaseRenewed, MembersChanged)
+        for event in events:
+            if isinstance(event, MembersChanged):
+                membership.saw(event)
+                continue
+            leader = event
             by_voter = votes[leader.term, leader.node]
             # A leader may report whose votes it counted. Then other votes, which it may never have received, do not
             # justify its victory.
             counted_voters = [voter for voter in sorted(by_voter) if leader.votes is None or voter in leader.votes]
-            backing = [by_voter[voter] for voter in counted_voters]
-            if len(backing) < quorum:
+            if lack := membership.shortfall(leader.node, counted_voters):
+                backing = [by_voter[voter] for voter in lack.backers]
                 victory = f"became leader of term {leader.term}"
                 counted = "" if leader.votes is None else f" and counted {', '.join(leader.votes)}"
-                why = f"{leader.node} {victory} with {len(backing)} of {quorum} required votes."
+                why = f"{leader.node} {victory} with {len(backing)} of {lack.quorum} required votes."
                 return violated(why, event_evidence(leader, victory + counted), *map(_vote_evidence, backing))
-        return passed(f"Every leader had {quorum} votes.", leaders=len(leaders))
+        leader_count = sum(isinstance(event, BecameLeader) for event in events)
+        enough = f"{quorum} votes" if leader_count == len(events) else "the votes of a majority of its members"
+        return passed(f"Every leader had {enough}.", leaders=leader_count)
 
 
 class LeaderInTheEnd:

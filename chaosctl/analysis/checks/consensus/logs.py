@@ -20,9 +20,11 @@ from chaosctl.analysis.history.event_types.consensus import (
     EntryAppended,
     EntryCommitted,
     LeadsWith,
+    MembersChanged,
     SnapshotInstalled,
 )
 from chaosctl.analysis.history.events import events_of, iter_events, json_key
+from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
 
@@ -80,7 +82,7 @@ class LeaderCompleteness:
 
     Leaders report their log (`leads_with`), and nodes report committed entries. A leader may commit an entry only when
     a majority has it on disk, and also an entry of the leader's own term. In an election without a log, the members in
-    `behind` lack a committed entry.
+    `behind` lack a committed entry. After `members_changed`, the majority is that of the members which it names.
     """
 
     needs = (Reported("became_leader"), KnownQuorum())
@@ -146,18 +148,22 @@ def _find_premature_commit(recording: Recording, quorum: int) -> CheckResult | N
         return None  # The reports of some saves may be missing.
     last_saved: defaultdict[int, Counter[str]] = defaultdict(Counter)  # The highest index, by term and node.
     commit_index = 0
-    for event in iter_events(recording, EntryAppended, EntryCommitted):
+    membership = Membership(quorum)
+    for event in iter_events(recording, EntryAppended, EntryCommitted, MembersChanged):
         match event:
+            case MembersChanged():
+                membership.saw(event)
             case EntryAppended():
                 last_saved[event.term][event.node] = max(event.index, last_saved[event.term][event.node])
             # Only the first report of an index counts. It is the leader's decision, which followers later repeat.
             # If `last_saved` is empty, the nodes report no saves, and there is nothing to count.
             case EntryCommitted() if last_saved and event.index > commit_index:
                 commit_index = event.index
-                saved_count = sum(index >= event.index for index in last_saved[event.by].values())
-                if saved_count < quorum:
+                savers = [node for node, index in last_saved[event.by].items() if index >= event.index]
+                if lack := membership.shortfall(event.node, savers):
                     shortfall = (
-                        f"only {saved_count} of {quorum} required nodes had saved an entry of that term there or later"
+                        f"only {len(lack.backers)} of {lack.quorum} required nodes "
+                        "had saved an entry of that term there or later"
                     )
                     return violated(
                         f"{event.node} committed entry {event.index} too early: a later leader may lack it.",

@@ -150,6 +150,14 @@ class LeadsWith(RecordedEvent):
         return bisect_right(self.terms, index, key=itemgetter(0))
 
 
+class MembersChanged(RecordedEvent):
+    """From now on, a node counts its majorities among these members, for elections and for commits."""
+
+    members: list[str]
+    old_members: tuple[str, ...] = ()
+    """During joint consensus, it needs a majority of these too."""
+
+
 # Elections.
 
 

@@ -100,3 +100,23 @@ def test_premature_commit_fails(copies, verdict):
     run.events(f"{copies}; n1 committed index=1 term=1 by=3")
     run.events("n3 committed index=1 term=1 by=4")  # A follower knows from its leader, and need not count.
     assert run.check("leader-completeness").result == verdict
+
+
+@pytest.mark.parametrize("check", ["leader-completeness", "quorum-backed"])
+@pytest.mark.parametrize(
+    ("change", "backers", "verdict"),
+    [
+        ('n1 members_changed members=["n1"]', "n1", "pass"),
+        ('n2 members_changed members=["n1"]', "n1", "fail"),  # The leader does not know of it.
+        ('n1 members_changed members=["n1","n2"]', "n1 n3", "fail"),  # A removed node does not count.
+        ('n1 members_changed members=["n1","n2","n3","n4"]', "n1 n2", "fail"),
+        ('n1 members_changed members=["n1"] old_members=["n1","n2","n3"]', "n1", "fail"),
+        ('n1 members_changed members=["n1"] old_members=["n1","n2","n3"]', "n1 n2", "pass"),
+    ],
+)
+def test_a_leader_needs_a_majority_of_the_members_that_it_knows(check, change, backers, verdict):
+    run = RecordingBuilder(change)
+    for node in backers.split():
+        run.events(f"{node} voted term=1 candidate=n1; {node} appended index=1 term=1 before=0 command=x")
+    run.events('n1 became_leader term=1; n1 committed index=1 term=1 by=1; n1 members_changed members=["n3"]')
+    assert run.check(check).result == verdict
