@@ -15,7 +15,7 @@ _NAMES_BY_MODULE = {
     "support.errors": ["BadInput", "ChaosctlError"],
     "node.event": ["Event"],
     "node.messages": ["ErrorCode", "Message", "RpcError"],
-    "node.pattern": ["Duration", "Interval", "Options", "Pattern", "Timeout", "majority"],
+    "node.pattern": ["AlwaysAnswering", "Duration", "Interval", "Options", "Pattern", "Timeout", "majority"],
     "node.role": ["Role"],
     "analysis.history.recording": ["Recording"],
     "analysis.history.records": ["Operation"],

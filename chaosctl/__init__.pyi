@@ -28,6 +28,7 @@ from chaosctl.node.event import Event as Event
 from chaosctl.node.messages import ErrorCode as ErrorCode
 from chaosctl.node.messages import Message as Message
 from chaosctl.node.messages import RpcError as RpcError
+from chaosctl.node.pattern import AlwaysAnswering as AlwaysAnswering
 from chaosctl.node.pattern import Duration as Duration
 from chaosctl.node.pattern import Interval as Interval
 from chaosctl.node.pattern import Options as Options

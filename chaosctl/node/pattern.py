@@ -68,7 +68,7 @@ class Pattern:
     name: str
     summary: str
     roles: Mapping[str, type[Role]]
-    """Role name (kebab-case) to class. No two roles handle the same type of message."""
+    """Role name (kebab-case) to class. No two roles handle the same type of message. See `AlwaysAnswering`."""
     workloads: tuple[str, ...]
     """Names of the supported workloads. The first is the default."""
     checks: tuple[str, ...]
@@ -197,6 +197,14 @@ class Pattern:
             subclasses = [replacement for replacement in replacements if issubclass(replacement, role)]
             classes[name] = subclasses[0] if subclasses else role
         return classes
+
+
+class AlwaysAnswering(dict[str, type[Role]]):
+    """Roles that together promise more than a correct protocol must. The check `progress` holds them to it.
+
+    Every node serves clients, also a follower. And a running node answers or refuses each request, even in a partition.
+    The promise is about these very classes and their broken variants, so `{**roles, "store": Other}` does not make it.
+    """
 
 
 class Variants(Mapping[str, type[Role]]):

@@ -15,6 +15,8 @@ last operation failed on a route must work there again too, if it has ever worke
 """
 
 from collections import defaultdict
+from collections.abc import Callable
+from enum import Enum, auto
 from typing import NamedTuple
 
 import msgspec
@@ -37,6 +39,16 @@ ANY_NODE = "*"
 
 NO_REPLY_ERRORS = frozenset({"net-timeout", "connection-refused", "connection-broken"})
 """Failures in which the node sent nothing back. With any other error, the node is up and has rejected the operation."""
+
+
+class Serving(Enum):
+    """Which nodes must serve again after a fault."""
+
+    EVERY_NODE = auto()
+    EVERY_NODE_OR_LEADER = auto()
+    """Each kind of operation works through every node, or through one while all others refuse it for certain."""
+    AS_BEFORE = auto()
+    """For a program that declares nothing: only what the run has shown to work. Any error may be a follower's."""
 
 
 class Route(NamedTuple):
@@ -74,7 +86,7 @@ class RouteState(msgspec.Struct):
 
 
 class Successes(msgspec.Struct):
-    """Whether one kind of operation succeeds: at one node if every node must serve, and otherwise at any."""
+    """Whether one kind of operation succeeds: at one node, or with `Serving.AS_BEFORE` at any."""
 
     has_succeeded: bool = False
     has_succeeded_since_fault: bool = False
@@ -83,16 +95,17 @@ class Successes(msgspec.Struct):
 
 
 class Health:
-    """The state of every route. Pass `every_node_serves` if no node may leave an operation to its leader."""
+    """The state of every route. A node that `is_removed` from its cluster need not serve."""
 
-    def __init__(self, workload: Workload, *, every_node_serves: bool) -> None:
+    def __init__(self, workload: Workload, serving: Serving, is_removed: Callable[[str], bool]) -> None:
         self.routes: defaultdict[Route, RouteState] = defaultdict(RouteState)
         self.is_probing = False
         """The `Prober` sets this while it sends probes."""
         self.last_fault_ns: int | None = None
         """When a fault last began or ended."""
         self._workload = workload
-        self._every_node_serves = every_node_serves
+        self._serving = serving
+        self._is_removed = is_removed
         self._answered_keys: set[tuple[str, Key]] = set()  # With the kind of operation.
         self._key_failures: dict[tuple[Route, Key], Operation] = {}  # The oldest first.
         self._failing_since_ns: dict[tuple[Route, Key], int] = {}  # The first failure after the last answer.
@@ -166,11 +179,14 @@ class Health:
         return not successes.has_succeeded_since_fault or successes.refusals_since_success >= MAX_REFUSALS
 
     def must_serve(self, route: Route) -> bool:
-        """Return whether to wait for a route: some node has served its kind, and no leader serves it instead."""
-        if self._every_node_serves and self.routes[route].error_name != "not-supported":
+        """Return whether to wait for a route: its kind can be expected, and no leader serves it instead."""
+        if self._is_removed(route.node):
+            return False
+        is_promised = self._serving != Serving.AS_BEFORE and self.routes[route].error_name != "not-supported"
+        if is_promised and self._serving == Serving.EVERY_NODE:
             return True
         was_ever_served = any(peer.has_served for peer in self._states_by_node(route.kind).values())
-        return was_ever_served and not self._leader_instead_of(route)
+        return (is_promised or was_ever_served) and not self._leader_instead_of(route)
 
     def describe_failures(self, routes: list[Route]) -> list[UnservedOperation]:
         """Return how these routes fail, without those on which nothing was seen to fail."""
@@ -193,7 +209,7 @@ class Health:
         return UnservedOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
 
     def _successes_of(self, route: Route) -> Successes:
-        return self._successes[route if self._every_node_serves else Route(ANY_NODE, route.kind)]
+        return self._successes[Route(ANY_NODE, route.kind) if self._serving == Serving.AS_BEFORE else route]
 
     def _needs_probes(self, route: Route) -> bool:
         state = self.routes[route]
@@ -205,7 +221,7 @@ class Health:
         if outcome.refused and outcome.f in self._workload.exclusive:
             return True
         has_always_failed = state.failed_before_faults and not state.has_served
-        return has_always_failed and state.error_name not in NO_REPLY_ERRORS and not self._every_node_serves
+        return has_always_failed and state.error_name not in NO_REPLY_ERRORS and self._serving == Serving.AS_BEFORE
 
     # Counting outcomes.
 
@@ -249,29 +265,47 @@ class Health:
 
     def routes_to_new_leader(self, routes: list[Route]) -> list[Route]:
         """Return the routes through which a new leader might serve the kinds that fail on these routes."""
-        if self._every_node_serves:
+        if self._serving == Serving.EVERY_NODE:
             return []
         failing_routes = [route for route in routes if self.routes[route].failure or self.must_succeed_again(route)]
         kinds = dict.fromkeys(route.kind for route in failing_routes)
         candidates = (Route(node, kind) for kind in kinds for node in self._workload.nodes)
-        return [route for route in candidates if not self.routes[route].answer_count]
+        # A node that has answered since the last fault may have stepped down, and would look like a second leader.
+        rejected_kinds = {route.kind for route in failing_routes if self._may_be_follower(route)}
+        return [route for route in candidates if not self.routes[route].answer_count or route.kind in rejected_kinds]
 
     def leader_to_ask(self, route: Route) -> str | None:
         """Return the leader to ask in place of this route's node, or None.
 
-        There is one only if the system is known to have followers: some node never served this kind before the faults.
+        A program must be known to have followers for that: some node never served this kind before the faults.
         """
+        if self._is_removed(route.node):
+            return next((node for node in self.serving_nodes() if not self._is_removed(node)), None)
+        if self._serving == Serving.EVERY_NODE_OR_LEADER:
+            return self._leader_instead_of(route)
         peers = self._states_by_node(route.kind).values()
         has_followers = any(peer.failed_before_faults and not peer.served_before_faults for peer in peers)
-        return self._leader_instead_of(route) if has_followers and not self._every_node_serves else None
+        return self._leader_instead_of(route) if has_followers and self._serving == Serving.AS_BEFORE else None
 
     def _leader_instead_of(self, route: Route) -> str | None:
         """Return the one node that serves what this node rejects, unless several nodes used to serve it."""
         peers = self._states_by_node(route.kind)
-        if not self.routes[route].is_rejecting or self._is_leaderless(route.kind):
+        if not self._may_be_follower(route):
             return None
         serving_nodes = [node for node, peer in peers.items() if peer.answer_count and peer.failure is None]
-        return serving_nodes[0] if len(serving_nodes) == 1 else None
+        if len(serving_nodes) != 1:
+            return None
+        [leader] = serving_nodes
+        # What used to succeed at this node must succeed at its successor. Refusals are not enough.
+        has_taken_over = self._successes_of(Route(leader, route.kind)).has_succeeded
+        return leader if has_taken_over or not self._successes_of(route).has_succeeded else None
+
+    def _may_be_follower(self, route: Route) -> bool:
+        """Return whether the last error of a route can mean "not the leader"."""
+        state = self.routes[route]
+        is_certain = state.failure is not None and state.failure.type == "fail"
+        is_rejection = state.is_rejecting and (is_certain or self._serving == Serving.AS_BEFORE)
+        return is_rejection and not self._is_leaderless(route.kind)
 
     def _is_leaderless(self, kind: str) -> bool:
         """Return whether several nodes served this kind before any fault, other than as successive leaders."""

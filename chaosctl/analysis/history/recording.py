@@ -155,6 +155,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """Whether chaosctl sees every sync of the nodes' data."""
     knows_timeouts: bool = False
     """Whether chaosctl knows the timeouts of the nodes, so that `recovery` is a tight bound."""
+    always_answers: bool = False
+    """Whether the pattern promises that a running node answers or refuses each request: see `AlwaysAnswering`."""
     is_stepwise: bool = False
     """Whether the faults ran one at a time, each followed by a wait for recovery."""
     promises: tuple[str, ...] = ()

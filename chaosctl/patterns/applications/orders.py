@@ -30,7 +30,7 @@ from msgspec.structs import replace
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Interval, Options, Pattern, Timeout
+from chaosctl.node.pattern import AlwaysAnswering, Interval, Options, Pattern, Timeout
 from chaosctl.node.role import Role
 
 # Messages: what customers ask, what the parts tell each other, and what audits ask.
@@ -643,7 +643,7 @@ class WholeStock(Stock):
 ORDERS = Pattern(
     name="orders",
     summary="A shop in parts that work without each other and agree later (BASE)",
-    roles={"storefront": Storefront, "stock": Stock, "till": Till},
+    roles=AlwaysAnswering({"storefront": Storefront, "stock": Stock, "till": Till}),
     workloads=("shop",),
     checks=("orders-kept", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
     sometimes=("asked_again", "found_empty"),

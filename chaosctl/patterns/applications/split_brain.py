@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import Pattern, Pause, Variants, majority
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Pause, Variants, majority
 from chaosctl.node.requests import on_behalf_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.elections.bully import BullyOptions, Member
@@ -495,7 +495,7 @@ class SplitBrainOptions(BullyOptions, frozen=True):
 SPLIT_BRAIN = Pattern(
     name="split-brain",
     summary="One replicated bank account. During a partition, both sides work or only a majority",
-    roles={"member": Member, "account": Account},
+    roles=AlwaysAnswering({"member": Member, "account": Account}),
     roles_on_every_node=("member", "account"),
     workloads=("account",),
     checks=(

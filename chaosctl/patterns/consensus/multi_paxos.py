@@ -23,7 +23,7 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import Duration, Interval, Pattern, Rate, Timeout, Variants, majority
+from chaosctl.node.pattern import AlwaysAnswering, Duration, Interval, Pattern, Rate, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.consensus.paxos import NO_BALLOT, Ballot, FlexibleQuorums, Promised, ProposalAccepted, Proposed
 from chaosctl.patterns.consensus.state_machine import (
@@ -577,7 +577,7 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
 MULTI_PAXOS = Pattern(
     name="multi-paxos",
     summary="A key-value store on a log that Multi-Paxos replicates, with a stable leader",
-    roles={"acceptor": LogAcceptor, "proposer": LogProposer, "store": LeasedStore},
+    roles=AlwaysAnswering({"acceptor": LogAcceptor, "proposer": LogProposer, "store": LeasedStore}),
     workloads=("key-value",),
     checks=("linearizable", "agreement", "promise-kept", "one-value-a-ballot", "election-safety", "log-agreement"),
     options=MultiPaxosOptions,

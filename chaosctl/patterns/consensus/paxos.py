@@ -18,7 +18,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, RpcError
-from chaosctl.node.pattern import Options, Pattern, Pause, Timeout, Variants, majority
+from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Pause, Timeout, Variants, majority
 from chaosctl.node.role import Role
 
 MAX_BACKOFF_GROWTH = 20
@@ -496,7 +496,7 @@ class PaxosOptions(FlexibleQuorums, frozen=True):
 PAXOS = Pattern(
     name="paxos",
     summary="Single-decree Paxos: proposers, acceptors and learners agree on one value",
-    roles={"proposer": Proposer, "acceptor": Acceptor, "learner": Learner},
+    roles=AlwaysAnswering({"proposer": Proposer, "acceptor": Acceptor, "learner": Learner}),
     workloads=("consensus",),
     checks=(
         "agreement",

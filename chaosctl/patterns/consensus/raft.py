@@ -21,7 +21,7 @@ import msgspec
 
 from chaosctl.node.event import LOG_ENTRY, Event
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Timeout, Variants, majority
 from chaosctl.patterns.consensus.state_machine import (
     NOOP,
     AskSlot,
@@ -415,7 +415,7 @@ class RaftLogOptions(VoterOptions, frozen=True):
 RAFT = Pattern(
     name="raft",
     summary="A key-value store on a log that Raft replicates",
-    roles={"voter": Replica, "store": ReplicatedStore},
+    roles=AlwaysAnswering({"voter": Replica, "store": ReplicatedStore}),
     workloads=("key-value",),
     checks=(
         "linearizable",

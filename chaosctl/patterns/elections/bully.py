@@ -21,7 +21,7 @@ to receive. It then wins every election, but hears no majority, and so serves no
 from typing import Literal
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Interval, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -324,7 +324,7 @@ class BullyOptions(DetectorOptions, frozen=True):
 BULLY = Pattern(
     name="bully",
     summary="Bully election: the running node with the highest number leads",
-    roles={"member": Member, "executor": Executor, "resource": Resource},
+    roles=AlwaysAnswering({"member": Member, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
     colocated_with={"executor": "member"},
     workloads=("leadership", "fenced-work"),

@@ -10,7 +10,7 @@ detect a crash, the rate and duration of errors. Messages may be lost, late or d
 """
 
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import Pattern, Variants
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Variants
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.suspicion import NfdOptions, Suspicion
 
@@ -103,7 +103,7 @@ class Monitor(Role[NfdOptions]):
 FAILURE_DETECTOR = Pattern(
     name="failure-detector",
     summary="Monitors that suspect silent nodes: fixed timeout, phi accrual or Chen's NFD-S",
-    roles={"monitor": Monitor, "watched": Watched},
+    roles=AlwaysAnswering({"monitor": Monitor, "watched": Watched}),
     workloads=("suspects",),
     checks=("strong-completeness", "eventual-accuracy"),
     options=NfdOptions,

@@ -24,7 +24,7 @@ from typing import NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import Options, Pattern, Placement, Rate, Timeout, majority
+from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Placement, Rate, Timeout, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, NoFence, Resource
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown, WhoLeads, WhoLeadsOk
@@ -319,7 +319,7 @@ def place_roles(nodes: list[str]) -> Placement:
 LEASE = Pattern(
     name="lease",
     summary="A leader for a limited time, granted by a majority, with fencing tokens",
-    roles={"grantor": Grantor, "holder": Holder, "executor": Executor, "resource": Resource},
+    roles=AlwaysAnswering({"grantor": Grantor, "holder": Holder, "executor": Executor, "resource": Resource}),
     placement=place_roles,
     dedicated_role="resource",
     colocated_with={"executor": "holder"},

@@ -23,7 +23,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Interval, Options, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import AlwaysAnswering, Interval, Options, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -511,7 +511,7 @@ class RaftOptions(VoterOptions, frozen=True):
 RAFT_ELECTION = Pattern(
     name="raft-election",
     summary="Raft's leader election without a log, with pre-vote and check-quorum",
-    roles={"voter": Voter, "executor": Executor, "resource": Resource},
+    roles=AlwaysAnswering({"voter": Voter, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
     colocated_with={"executor": "voter"},
     workloads=("leadership", "fenced-work"),

@@ -20,7 +20,7 @@ ring. A member *leads* once its token is back, and *serves* clients once a major
 """
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Interval, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -331,7 +331,7 @@ class RingOptions(DetectorOptions, frozen=True):
 RING = Pattern(
     name="ring",
     summary="Ring election: a token collects candidates, and the highest one leads",
-    roles={"ring-member": RingMember, "executor": Executor, "resource": Resource},
+    roles=AlwaysAnswering({"ring-member": RingMember, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
     colocated_with={"executor": "ring-member"},
     workloads=("leadership", "fenced-work"),

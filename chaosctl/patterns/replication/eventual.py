@@ -29,7 +29,7 @@ from msgspec import Meta
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import Options, Pattern, Pause, Timeout, Variants
+from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Pause, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
@@ -574,7 +574,7 @@ class EventualOptions(Options, frozen=True):
 EVENTUAL = Pattern(
     name="eventual",
     summary="Every node answers, and replicas converge later, as in Dynamo",
-    roles={"replica": Replica, "handoff": Handoff},
+    roles=AlwaysAnswering({"replica": Replica, "handoff": Handoff}),
     roles_on_every_node=("replica",),
     workloads=("key-value", "set", "counter"),
     checks=("convergence", "hints-delivered", "discarded-for-good"),

@@ -12,7 +12,7 @@ has heard the other one since its start. So a copy that restarts alone waits: it
 
 from typing import Literal
 
-from chaosctl.node.pattern import Pattern, Timeout
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Timeout
 from chaosctl.patterns.replication.primary_backup import Entries, PrimaryBackupOptions, Server, View
 
 
@@ -47,7 +47,7 @@ class KeepsOldCopy(Server):
 NO_PARTITION = Pattern(
     name="no-partition",
     summary="Primary and backup that treat silence as a crash: right for crashes, wrong for partitions",
-    roles={"server": Server},
+    roles=AlwaysAnswering({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable", "leader-in-the-end", "discarded-for-good"),
     options=NoPartitionOptions,

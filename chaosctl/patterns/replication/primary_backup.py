@@ -27,7 +27,7 @@ from typing import Any, Literal, NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Interval, Pattern, Timeout, Variants
+from chaosctl.node.pattern import AlwaysAnswering, Duration, Interval, Pattern, Timeout, Variants
 from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
@@ -439,7 +439,7 @@ class PrimaryBackupOptions(DetectorOptions, frozen=True):
 PRIMARY_BACKUP = Pattern(
     name="primary-backup",
     summary="Two copies that must both answer. An administrator promotes the backup",
-    roles={"server": Server},
+    roles=AlwaysAnswering({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable", "election-safety", "leader-in-the-end", "discarded-for-good"),
     options=PrimaryBackupOptions,

@@ -29,7 +29,7 @@ from msgspec import Meta
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import Options, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Timeout, Variants, majority
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
@@ -294,7 +294,7 @@ class RegisterOptions(Options, frozen=True):
 QUORUM_REGISTER = Pattern(
     name="quorum-register",
     summary="Registers with read and write quorums (ABD): consistent during a partition, without a leader",
-    roles={"replica": Replica},
+    roles=AlwaysAnswering({"replica": Replica}),
     workloads=("key-value",),
     checks=("linearizable",),
     sometimes=("copies_differ",),

@@ -9,7 +9,7 @@ from typing import Any
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Options, Pattern, Timeout
+from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Timeout
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
@@ -114,7 +114,7 @@ class ReadsUnsynced(Server):
 SINGLE = Pattern(
     name="single",
     summary="One node without replication, to compare with",
-    roles={"server": Server},
+    roles=AlwaysAnswering({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable",),
     sometimes=("came_back",),

@@ -26,7 +26,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import BrokerKind, BrokerSync, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import AlwaysAnswering, BrokerKind, BrokerSync, Pattern, Placement, Timeout, Variants
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import (
@@ -511,7 +511,7 @@ def place_roles(nodes: list[str]) -> Placement:
 MESSAGE_TRANSACTION = Pattern(
     name="message-transaction",
     summary="A broker hides a message until its transaction has committed, and asks for the outcome if none arrives",
-    roles={"broker": Broker, "resource-manager": ResourceManager},
+    roles=AlwaysAnswering({"broker": Broker, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "atomic-commit",

@@ -23,7 +23,7 @@ from enum import StrEnum
 import msgspec
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions import accounts
@@ -342,7 +342,7 @@ def place_roles(nodes: list[str]) -> Placement:
 SAGA = Pattern(
     name="saga",
     summary="Steps that commit one by one. If one fails, the earlier ones are compensated",
-    roles={"orchestrator": Orchestrator, "resource-manager": ResourceManager},
+    roles=AlwaysAnswering({"orchestrator": Orchestrator, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "eventual-atomicity",

@@ -35,7 +35,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions import accounts
@@ -386,7 +386,7 @@ def place_roles(nodes: list[str]) -> Placement:
 TCC = Pattern(
     name="tcc",
     summary="Try, Confirm, Cancel: nodes reserve money instead of locking rows",
-    roles={"transaction-manager": TransactionManager, "resource-manager": ResourceManager},
+    roles=AlwaysAnswering({"transaction-manager": TransactionManager, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "atomic-commit",

@@ -30,7 +30,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, Message, RpcError
-from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.patterns.transactions import accounts
@@ -520,7 +520,7 @@ def place_roles(nodes: list[str]) -> Placement:
 TWO_PHASE_COMMIT = Pattern(
     name="two-phase-commit",
     summary="Two-phase commit (XA) with presumed abort: a transaction manager and accounts on several nodes",
-    roles={"transaction-manager": TransactionManager, "resource-manager": ResourceManager},
+    roles=AlwaysAnswering({"transaction-manager": TransactionManager, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "atomic-commit",

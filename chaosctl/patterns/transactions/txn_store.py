@@ -16,7 +16,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import Options, Pattern, Timeout
+from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Timeout
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 
@@ -250,7 +250,7 @@ class StaleCopy(TxnStore):
 TXN_STORE = Pattern(
     name="txn-store",
     summary="Transactions on one node. Copies on the other nodes are updated before each read",
-    roles={"store": TxnStore},
+    roles=AlwaysAnswering({"store": TxnStore}),
     workloads=("txn-list-append", "txn-rw-register"),
     checks=("strict-serializable", "snapshot-isolation", "read-committed"),
     options=TxnStoreOptions,

@@ -13,6 +13,7 @@ as a problem of the node instead.
 
 from collections import deque
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
@@ -21,6 +22,8 @@ import msgspec
 import trio
 from msgspec.structs import asdict, replace
 
+from chaosctl.analysis.history.event_types import MalformedEventError
+from chaosctl.analysis.history.event_types.consensus import MembersChanged
 from chaosctl.analysis.history.event_types.runner import Died, Exited, Killed, NoInitOk, Ready, Started, Unread
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.node.event import TERMINATED
@@ -150,6 +153,7 @@ class Members:
         self._readiness_changed = trio.Event()
         self._config = config
         self._leader_event, self._stepped_down_event = leader_events
+        self._reported_members: dict[str, list[str]] = {}
         self._runtime = journal.runtime
         self._journal = journal
 
@@ -202,8 +206,16 @@ class Members:
                     unsteady[name] = exits
         return unsteady
 
+    def is_removed(self, node: str) -> bool:
+        """Return whether the newest leader has reported members without this node."""
+        if not self._reported_members:
+            return False
+        claims = [(member.leads, name) for name, member in self.by_name.items() if member.leads]
+        members = self._reported_members.get(max(claims)[1], []) if claims else []
+        return node not in members and any(name in self.by_name for name in members)
+
     def saw_event(self, event: EventRow) -> None:
-        """Track changes of leadership, and let a node exit that has finished its work after `terminate`."""
+        """Track leaders and members, and let a node exit that has finished its work after `terminate`."""
         member = self.by_name[event.node]
         if event.event == self._leader_event:
             if event.incarnation == member.incarnation:
@@ -211,6 +223,9 @@ class Members:
                 member.leads = int(term), event.time
         elif event.event == self._stepped_down_event:
             member.leads = None
+        elif event.event == "members_changed":
+            with suppress(MalformedEventError):  # The checks report that.
+                self._reported_members[event.node] = MembersChanged.from_row(event).members
         elif event.event == TERMINATED and member.is_exiting:
             self.send_control(event.node, Exit())
             member.mark_down()

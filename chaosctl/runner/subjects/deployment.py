@@ -11,7 +11,7 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.runner.cluster.backends import Backends
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
-from chaosctl.runner.health import Health
+from chaosctl.runner.health import Health, Serving
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recovery import Recovery
@@ -71,12 +71,11 @@ class Deployment:
     Each method has a default that suits plain nodes, and a subclass may override any of them.
     """
 
-    every_node_serves = False
-    """Whether no node may leave an operation to its leader, so that each must serve again after a fault."""
+    serving = Serving.AS_BEFORE
 
     def __init__(self, parts: Parts) -> None:
         self.parts = parts
-        self.health = Health(parts.workload, every_node_serves=self.every_node_serves)
+        self.health = Health(parts.workload, self.serving, parts.members.is_removed)
         parts.clients.on_outcome.append(self.health.saw_outcome)
         self.recovery = Recovery(
             self.health,

@@ -17,6 +17,7 @@ from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.runner.application.relay import Relay
+from chaosctl.runner.health import Serving
 from chaosctl.runner.preflight import try_application
 from chaosctl.runner.subjects.deployment import Driver, Parts
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 class OwnRequestsDeployment(ServiceDeployment):
     """The preflight, each recovery and the end of the run wait for any declared effects."""
 
-    every_node_serves = True
+    serving = Serving.EVERY_NODE
     _nursery: trio.Nursery
     """Runs the copies of a scenario. It is open while `carry_traffic` runs."""
 

@@ -13,11 +13,12 @@ from chaosctl.node import vocabulary
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
-from chaosctl.node.pattern import server_of
+from chaosctl.node.pattern import AlwaysAnswering, server_of
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import load_workload
 from chaosctl.runner.cluster.backends import BackendState, create_backends
 from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.health import Serving
 from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.deployment import Deployment
@@ -37,9 +38,15 @@ RECOVERY_MARGIN = 3
 
 
 class PatternDeployment(Deployment):
-    """Holds every node to serving again. Only the user's programs may have followers that never serve."""
+    """Holds every node to serving again, or to refusing as a follower."""
 
-    every_node_serves = True
+    serving = Serving.EVERY_NODE_OR_LEADER
+
+
+class AlwaysAnsweringDeployment(Deployment):
+    """Holds every node to serving again."""
+
+    serving = Serving.EVERY_NODE
 
 
 class PatternSubject(Subject):
@@ -47,7 +54,6 @@ class PatternSubject(Subject):
 
     default_runtime = "simulation"
     has_points = True
-    deployment_class = PatternDeployment
 
     def __init__(self, experiment: Experiment) -> None:
         system = experiment.system
@@ -55,6 +61,8 @@ class PatternSubject(Subject):
         self.pattern = pattern = load_pattern(self._name)
         super().__init__(experiment, pattern)
         self.placement, self.serving_nodes = place_pattern(system, pattern)
+        self._always_answers = isinstance(pattern.roles, AlwaysAnswering)
+        self.deployment_class = AlwaysAnsweringDeployment if self._always_answers else PatternDeployment
 
         self.extra_recovery_s = self.timeouts.extra_recovery_s(pattern.grace)
         self._recovery_s = pattern.grace + self.extra_recovery_s
@@ -177,5 +185,6 @@ class PatternSubject(Subject):
             settle_needed_ns=to_ns(self.default_settle_s(workload)),
             recovery=self._recovery_s,
             knows_timeouts=True,
+            always_answers=self._always_answers,
             sees_disks=not self.databases,
         )

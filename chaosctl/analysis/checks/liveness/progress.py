@@ -7,7 +7,7 @@ Other checks look for wrong answers, which a dead system never gives. This one f
     n1 serves writes until its database restarts, and never reconnects (see `outages`)
     n1 refuses every withdrawal after a pause, although it shows enough money (see `history/refusals.py`)
     a worker takes no job until chaosctl restarts it, or keeps exiting with an error
-    a simulated n1 reads a request, and neither answers nor refuses it (see `ignored_requests`)
+    a simulated n1 promises to answer or refuse each request, and does neither (see `ignored_requests`)
 """
 
 from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
@@ -31,8 +31,9 @@ class Progress:
 
     chaosctl always checks this. Each kind of operation must work again, for every key, and all final reads must be
     answered. A program must not be stuck until restarted, or keep exiting with an error. No node or account may keep
-    refusing withdrawals, transfers or orders for which reads show the money and the goods. In a simulation, a running
-    node must also answer or refuse every request that it reads, even in a partition.
+    refusing withdrawals, transfers or orders for which reads show the money and the goods. A follower may refuse what
+    its leader serves, unless the roles of its pattern are `AlwaysAnswering`, as all built-in ones are. In a simulation,
+    such a node must also answer or refuse every request that it reads, even in a partition.
     """
 
     rank = Rank.PROGRESS
@@ -95,10 +96,10 @@ def _find_hung_restart(recording: Recording) -> CheckResult | None:
 
 
 def _find_silent_node(recording: Recording) -> CheckResult | None:
-    """Find a simulated node that was running, but never answered a request."""
+    """Find a simulated node that was running, and broke its promise to answer each request."""
     # An ignored request makes its client time out. Without a timeout, we need not search the message log.
     has_timeouts = any(call.error == "net-timeout" for call in calls_of(recording))
-    if not recording.info.is_simulated or not has_timeouts:
+    if not (recording.info.always_answers and recording.info.is_simulated and has_timeouts):
         return None
     ignored = ignored_in_simulation(recording)
     return report_ignored_requests(recording, ignored, although="it was running") if ignored else None

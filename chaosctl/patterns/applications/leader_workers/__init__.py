@@ -17,7 +17,7 @@ The leader and its standbys all have the role *supervisor*. The three roles are 
 arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py shows the way of a task.
 """
 
-from chaosctl.node.pattern import Pattern, Placement, Variants
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Placement, Variants
 from chaosctl.patterns.applications.leader_workers.arbiter import Arbiter
 from chaosctl.patterns.applications.leader_workers.protocol import LeaderWorkersOptions
 from chaosctl.patterns.applications.leader_workers.supervisor import Supervisor
@@ -33,7 +33,7 @@ def place_roles(nodes: list[str]) -> Placement:
 LEADER_WORKERS = Pattern(
     name="leader-workers",
     summary="A leader gives tasks to workers. Standby: none, hot or cold, switched manually or automatically",
-    roles={"supervisor": Supervisor, "worker": Worker, "arbiter": Arbiter},
+    roles=AlwaysAnswering({"supervisor": Supervisor, "worker": Worker, "arbiter": Arbiter}),
     workloads=("tasks",),
     checks=(
         "no-task-lost",

@@ -17,14 +17,14 @@ the end, whatever happens. Reconciliation finds and repairs what a disk or a per
 Start with resource_manager.py, which has the three transactions and the relay.
 """
 
-from chaosctl.node.pattern import Pattern, Variants
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, Variants
 from chaosctl.patterns.transactions.outbox.protocol import OutboxOptions
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 OUTBOX = Pattern(
     name="outbox",
     summary="A local message table: the transfer and its message are saved in one local transaction",
-    roles={"resource-manager": ResourceManager},
+    roles=AlwaysAnswering({"resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "eventual-atomicity",

@@ -145,7 +145,8 @@ def test_unmatched_answers_are_named_as_the_cause_of_silence():
     ],
 )
 def test_in_a_simulation_a_running_node_answers_every_request(fault, is_simulated, expected):
-    run = RequestsToN2(is_simulated=is_simulated).ignore_requests(at_ms=1000, count=1).answer_requests(at_ms=2000)
+    run = RequestsToN2(is_simulated=is_simulated, always_answers=True)
+    run.ignore_requests(at_ms=1000, count=1).answer_requests(at_ms=2000)
     run.fault(FAULT_START_MS, FAULT_END_MS, **fault)
     run.call("read", 1000, 2000, "fail:net-timeout", node="n2")
     run.call("read", 2000, 2005, node="n2")
@@ -161,7 +162,8 @@ def test_an_answer_before_the_sync_fails_without_a_crash():
 
 
 def test_a_simulated_node_may_take_longer_than_its_client_waits():
-    run = RequestsToN2(is_simulated=True).ignore_requests(at_ms=1000, count=1).answer_requests(at_ms=4000)
+    run = RequestsToN2(is_simulated=True, always_answers=True)
+    run.ignore_requests(at_ms=1000, count=1).answer_requests(at_ms=4000)
     run.call("read", 1000, 2000, "fail:net-timeout", node="n2")
     run.call("read", 4000, 4005, node="n2")
     run.fault(2100, 2200, kind="crash", targets=["n2"])  # It could still have answered then.
