@@ -96,6 +96,13 @@ def test_python_examples_pass_with_the_fixed_pattern(repository):
     examples["test_a_stale_read_is_found"]()
 
 
+def test_the_election_passes_until_a_leader_needs_no_majority(repository):
+    result = simulate(repository / "turns.toml")
+    assert result.verdict == "pass", result.why
+    (repository / "turns.py").write_text(FILES["turns.py"].replace("majority(len(self.nodes))", "1"))
+    assert simulate(repository / "turns.toml").checks["quorum-backed"].result == "fail"
+
+
 def test_run_works_inside_an_event_loop(repository):
     async def verdict():
         return simulate(repository / "ids.toml", ALWAYS_UNSYNCED, results="results").verdict
