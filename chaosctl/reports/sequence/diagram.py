@@ -76,9 +76,11 @@ class Diagram:
     parts: Sequence[Sequence[Step]] = ()
     """Steps that get rows together or not at all, the most important first. The other steps get the remaining rows."""
 
-    def rows(self, limit: int = ROWS) -> list[Row]:
-        """Return at most `limit` rows."""
+    def rows(self, limit: int | None = None) -> list[Row]:
+        """Return at most `limit` rows. By default, there is room for each essential step and a gap after it."""
         steps = self._joined_steps
+        if limit is None:
+            limit = min(2 * ROWS, max(ROWS, 2 * sum(step.rank == Rank.ESSENTIAL for step in steps)))
         kept = self._most_important(limit)
         last_notes: dict[str, Note] = {}  # By lifeline. A note that is left out still changes the state.
         hidden_arrows = last_kept = 0

@@ -77,7 +77,8 @@ class Notes:
                 yield Note(time_ns=row.time, lifelines=targets, text=text, kind="recovery", rank=rank)
         elif is_start:
             text = describe_fault(row, self._info.nodes)
-            yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_aimed else rank)
+            is_optional = is_aimed and not scene.shows_each_fault  # Its arrows may get no row.
+            yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_optional else rank)
         elif not is_aimed and row.kind not in ("operator", "command"):
             text = "The partition heals" if row.kind == "partition" else printable(f'The fault "{row.name}" ends')
             yield Note(time_ns=row.time, text=text + by_whom, kind="recovery", rank=rank)

@@ -38,6 +38,9 @@ from chaosctl.support.units import NS_PER_MS
 MAX_FINDINGS = 4
 MAX_FAULTS = 5
 
+MAX_FAULTS_OF_SMALL_RUN = 10
+"""The failure of a run with no more faults than this shows them all. After `shrink`, each is needed."""
+
 MAX_SCRIPTED_CALLS = 6
 """A run with no more operations than this counts as *scripted*, and is shown from its start."""
 
@@ -48,6 +51,9 @@ MAX_CANDIDATES = 20
 
 MARGIN_NS = 500 * NS_PER_MS
 """How long before a scene the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
+
+MAX_PRELUDE_NS = 3000 * NS_PER_MS
+"""A fault that is even longer before a failure gets its own rows, but the logs in between are not read."""
 
 MAX_OVERDUE_NS = 50 * NS_PER_MS
 """An operation that was due even earlier before a fault has failed for another reason."""
@@ -85,6 +91,8 @@ class Scene:
     """Those of them that begin or end a term."""
     milestones: Sequence[Milestone] = ()
     """They are shown wherever they lie. The scene of a failure has none: its rows are for the evidence."""
+    shows_each_fault: bool = False
+    """Whether even a fault of single messages gets a row of its own."""
 
     @cached_property
     def messages(self) -> list[Sent]:
@@ -191,6 +199,8 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     """Return the scene of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
     scene = scene_of_failure(recording, failed) if failed else _scene_of_first_fault(recording)
     scene = replace(scene, milestones=() if failed else milestones_of(recording))
+    if failed:
+        scene = _with_earlier_faults(scene, Phases.of(recording).faults)
     workload = workload_calls(recording)
     if is_scripted(recording):
         scene = replace(scene, start_ns=0, calls=scene.calls | _by_index(_without_crowds(workload)))
@@ -218,6 +228,9 @@ def _with_logs(recording: Recording, scene: Scene, early: Sequence[Call]) -> Sce
     first_ns = min([scene.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
     last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.evidence.last_ns, *(call.ended_ns for call in calls)])
     spans = [(first_ns, last_ns)]
+    spans += [
+        (at_ns, at_ns + 1) for fault in scene.faults for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns
+    ]
     spans += [(each.time_ns - MARGIN_NS, each.time_ns + MARGIN_NS // 5) for each in scene.milestones]
     if early:
         spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + MARGIN_NS // 5))
@@ -299,15 +312,33 @@ def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
     return Scene(start_ns, max([last_ns, *ends_ns]), faults, _by_index(calls), evidence)
 
 
+def _with_earlier_faults(scene: Scene, faults: Sequence[FaultPeriod]) -> Scene:
+    """Return the scene of a failure with all faults that precede its end, if the run has few."""
+    if len(faults) > MAX_FAULTS_OF_SMALL_RUN:
+        return scene
+    end_ns = max(scene.end_ns, scene.evidence.last_ns)
+    added = [fault for fault in faults if fault.start_ns <= end_ns and fault not in scene.faults]
+    near_ns = [fault.start_ns for fault in added if fault.start_ns >= scene.end_ns - MAX_PRELUDE_NS]
+    start_ns = min([scene.start_ns, *near_ns])
+    return replace(scene, start_ns=start_ns, faults=[*scene.faults, *added], shows_each_fault=True)
+
+
 def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
     """Return the few operations of the evidence that explain a failure best."""
     by_row = {row.index: call for call in calls_of(recording) for row in call.rows}
     cited_lists = [finding.operations for finding in check.evidence if finding.operations]
     cited: list[int] = []
     if check.contradiction is not None:
-        # The impossible answer, and the write that it missed or else the operations that rule it out.
-        missed = check.contradiction.missed
-        cited = [*(check.contradiction.involved[-3:] if missed is None else [missed]), check.contradiction.stuck]
+        # The impossible answer, and the write that it missed. Unless that write was confirmed before, it takes other
+        # operations to rule the answer out, such as a read that had seen the write.
+        missed, stuck = check.contradiction.missed, check.contradiction.stuck
+        write, answer = None if missed is None else by_row.get(missed), by_row.get(stuck)
+        is_enough = write and answer and write.outcome == "ok" and write.ended_ns <= answer.invoked.time
+        cited = [
+            *([] if missed is None else [missed]),
+            *([] if is_enough else check.contradiction.involved[-3:]),
+            stuck,
+        ]
     elif check.cycle is not None:
         cited = [step.before for step in check.cycle.steps[:MAX_FINDINGS]]
     elif cited_lists:

@@ -16,7 +16,7 @@ from itertools import pairwise, zip_longest
 from textwrap import wrap
 
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline, Row
+from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Row
 from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.support.text import printable
@@ -39,7 +39,7 @@ SIGN_BY_NOTE_KIND = {"fault": "✗", "violation": "✗", "pause": "‖", "gap": 
 TO_ASCII = str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#")
 
 
-def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int = ROWS) -> list[str]:
+def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int | None = None) -> list[str]:
     """Return the headings and at most `limit` rows, in lines of at most `width` characters.
 
     A row with many words takes two lines.

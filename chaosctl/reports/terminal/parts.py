@@ -16,7 +16,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.reports.facts import LEFT_OUT
-from chaosctl.reports.sequence.diagram import ROWS, Diagram
+from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story
@@ -49,7 +49,7 @@ def headline(story: Story, symbols: Symbols) -> Text:
     return text
 
 
-def diagram_block(diagram: Diagram, symbols: Symbols, width: int, limit: int = ROWS) -> RenderableType:
+def diagram_block(diagram: Diagram, symbols: Symbols, width: int, limit: int | None = None) -> RenderableType:
     """Lay out at most `limit` rows of a sequence diagram."""
     lines = diagram_lines(diagram, symbols, width - INDENT, limit)
     return Group(*(Text(f"  {line}", no_wrap=True, overflow="crop") for line in lines))
