@@ -32,6 +32,9 @@ def render(document: ShrinkDocument) -> str:
     lines = list(_failure_lines(document))
     if reductions := list(_reduction_lines(document)):
         lines += ["", *reductions]
+    for title, entries in (("faults that are left", document["faults"]), ("evidence", document["evidence"])):
+        if entries:
+            lines += ["", f"  {title}:", *(f"      {printable(entry)}" for entry in entries)]
     lines += ["", f"  {rerun_command(document['file'], *options)}"]
     return "\n".join(lines)
 

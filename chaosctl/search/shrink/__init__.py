@@ -6,6 +6,7 @@ majority of several runs must fail, and further runs confirm the final result.
 
 Chance resists shrinking: without one operation, the dice fall elsewhere. So in simulation we also try to replace the
 random workload with a *script*, a fixed list of operations, and random faults with those of `single_messages.py`.
+A *storm*, a run with many faults, gets those of `single_faults.py` instead: it has too many messages to list them.
 """
 
 import time
@@ -15,23 +16,33 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+from chaosctl.analysis.history.files.findings import Evidence
 from chaosctl.analysis.history.files.folder import safe_join, write_text
 from chaosctl.analysis.history.files.search_documents import ShrinkDocument
+from chaosctl.analysis.history.phases import Phases
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml.dump import dump
+from chaosctl.experiment.toml.dump import as_written, dump
+from chaosctl.experiment.values import toml_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink.reduction import Reduction, ValueChange
-from chaosctl.search.shrink.single_messages import has_random_messages, simulated_script, without_chance
+from chaosctl.search.shrink.single_faults import with_single_faults
+from chaosctl.search.shrink.single_messages import has_random_messages, record, simulated_script, without_chance
 from chaosctl.support.errors import BadInput, RunError
 from chaosctl.support.text import safe_name
 
 RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""
+
+MAX_FINDINGS = 7
+"""Evidence that is kept per check. It is taken from the end, which shows the outcome."""
+
+MIN_STORM_FAULTS = 6
+"""A run in which faults start this often is a storm."""
 
 CONFIRMATION_RUNS = 5
 """Runs of a real system for the final experiment."""
@@ -53,6 +64,8 @@ class ShrinkResult:
     violated: frozenset[str]
     """The checks and metrics that the original run failed."""
     why: str
+    evidence: tuple[Evidence, ...] = ()
+    """Of the checks that the final experiment fails."""
     runs: int = 1
     wall_s: float = 0.0
     removed: dict[str, list[str]] = field(default_factory=dict)
@@ -99,6 +112,8 @@ def as_document(result: ShrinkResult, path: Path) -> ShrinkDocument:
         "seed": result.experiment.seed or 0,
         "violates": sorted(result.violated),
         "why": result.why,
+        "evidence": [finding.text for finding in result.evidence],
+        "faults": [toml_text(as_written(fault)) for fault in result.experiment.faults],
         "runs": result.runs,
         "wall_s": result.wall_s,
         "is_cut_short": result.is_cut_short,
@@ -118,6 +133,7 @@ class _RunSummary(NamedTuple):
 
     violated: frozenset[str]
     why: str
+    evidence: tuple[Evidence, ...] = ()
 
 
 def _reproduce(experiment: Experiment) -> ShrinkResult:
@@ -154,8 +170,11 @@ class _Shrinker:
         result = self._result
         reduction = Reduction(result.experiment, self._still_fails)
         try:
+            is_storm = self._is_simulated and self._cut_storm(reduction)
             reduction.remove_parts()
-            if self._is_simulated and has_random_messages(reduction.smallest):
+            if is_storm:
+                reduction.cut_tail()
+            elif self._is_simulated and has_random_messages(reduction.smallest):
                 reduction = without_chance(result.experiment, self._still_fails) or reduction
             reduction.reduce_once()
             self._try_script(reduction)
@@ -169,6 +188,18 @@ class _Shrinker:
         result.lowered = reduction.lowered
         self._confirm()
         return result
+
+    def _cut_storm(self, reduction: Reduction) -> bool:
+        """If the run is a storm, end it soon after its failure, which makes all later runs cheap, and return True."""
+        recording = record(_plan(reduction.smallest))
+        periods = list(Phases.of(recording).faults) if recording else []
+        if len(periods) < MIN_STORM_FAULTS:
+            return False
+        proposal = with_single_faults(reduction.smallest, periods)
+        if self._still_fails(proposal):
+            reduction.continue_from(proposal, {"faults": ValueChange("as planned", "one per occurrence")})
+        reduction.cut_tail()
+        return True
 
     def _try_script(self, reduction: Reduction) -> None:
         if self._is_simulated and not reduction.smallest.workload.script:
@@ -211,7 +242,7 @@ class _Shrinker:
         summaries = [_run(_plan(result.experiment), is_simulated=self._is_simulated) for _ in range(runs)]
         failures = [summary for summary in summaries if self._fails_like_original(summary)]
         if failures:
-            result.why = failures[0].why
+            result.why, result.evidence = failures[0].why, failures[0].evidence
         result.confirmed = None if self._is_simulated else len(failures)
 
 
@@ -244,4 +275,6 @@ def _run(plan: Plan, *, is_simulated: bool) -> _RunSummary:
             verdict = run.verdict
     except RunError as error:
         return _RunSummary(violated=frozenset(), why=str(error))
-    return _RunSummary(frozenset(verdict.violated), verdict.why)
+    failed = [check for check in verdict.checks.values() if check.result == "fail"]
+    evidence = tuple(finding for check in failed for finding in check.evidence[-MAX_FINDINGS:])
+    return _RunSummary(frozenset(verdict.violated), verdict.why, evidence)

@@ -102,6 +102,23 @@ class Reduction:
         """Lower only the duration."""
         self._lower(("duration",), MINIMUM_BY_KEY["duration",])
 
+    def cut_tail(self) -> None:
+        """End the run sooner, without its later faults and operations. All that comes before stays the same."""
+        passing_s = 0.0
+        while (middle_s := _midpoint(passing_s, self.smallest.duration, passing_s)) is not None:
+            shorter = self.smallest
+            late: dict[KeyPath, list[Any]] = {
+                ("faults",): [fault for fault in shorter.faults if fault.at and fault.at.high >= middle_s],
+                SCRIPT_PATH: [step for step in shorter.workload.script[1:] if step.at and step.at >= middle_s],
+            }
+            for path, entries in late.items():
+                shorter = _with_value(shorter, path, [each for each in _value_at(shorter, path) if each not in entries])
+            if self._try_value(("duration",), middle_s, shorter):
+                for path in filter(late.get, late):
+                    self.removed.setdefault(str(path[-1]), []).extend(map(_value_text, late[path]))
+            else:
+                passing_s = middle_s
+
     def continue_from(self, experiment: Experiment, changes: dict[str, ValueChange]) -> None:
         """Accept an experiment that the caller has made from `smallest` with these changes, and that still fails."""
         self.smallest = experiment
@@ -169,12 +186,12 @@ class Reduction:
             else:
                 passing = middle
 
-    def _try_value(self, path: KeyPath, value: object) -> bool:
-        """Set a key if the experiment still fails with the new value, and return whether it did."""
+    def _try_value(self, path: KeyPath, value: object, base: Experiment | None = None) -> bool:
+        """Set a key of `base` or `smallest` if the experiment then still fails, and return whether it did."""
         before = _value_at(self.smallest, path)
         if before is None or before == value:
             return False
-        smaller = _with_value(self.smallest, path, value)
+        smaller = _with_value(base or self.smallest, path, value)
         if not self._fails(smaller):
             return False
 

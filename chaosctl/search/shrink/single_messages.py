@@ -72,7 +72,7 @@ def without_chance(original: Experiment, fails: Callable[[Experiment], bool]) ->
 def simulated_script(experiment: Experiment) -> list[ScriptStep]:
     """Simulate an experiment, and return its operations as a script."""
     plan = make_plan(experiment, experiment.seed or 0)
-    return script_of(plan, _record(plan), plan.experiment.duration)
+    return script_of(plan, record(plan), plan.experiment.duration)
 
 
 def has_random_messages(experiment: Experiment) -> bool:
@@ -143,6 +143,15 @@ def script_of(plan: Plan, recording: Recording | None, duration_s: float) -> lis
     return steps
 
 
+def record(plan: Plan) -> Recording | None:
+    """Simulate a plan, and return its recording with all messages. None if the run breaks down."""
+    try:
+        recording, _ = judge_in_simulation(plan, messages_wanted=True)
+    except RunError:
+        return None
+    return recording
+
+
 def _other_seeds_and_latencies(original: Experiment) -> Iterator[Experiment]:
     """Yield variants that still have random messages. A constant latency comes first: it needs far fewer faults."""
     constant = with_constant_latency(original)
@@ -154,7 +163,7 @@ def _other_seeds_and_latencies(original: Experiment) -> Iterator[Experiment]:
 def _proposals_without_chance(experiment: Experiment) -> Iterator[Experiment]:
     """Yield experiments that repeat the run of this one with a script and with faults on single messages."""
     plan = make_plan(experiment, experiment.seed or 0)
-    recording = _record(plan)
+    recording = record(plan)
     if recording is None:
         return
     # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
@@ -170,15 +179,6 @@ def _changes_for_report(original: Experiment, attempt: Experiment) -> dict[str, 
     if attempt.seed != original.seed:
         changes["seed"] = ValueChange(str(original.seed), str(attempt.seed))
     return changes
-
-
-def _record(plan: Plan) -> Recording | None:
-    """Simulate a plan, and return its recording with all messages. None if the run breaks down."""
-    try:
-        recording, _ = judge_in_simulation(plan, messages_wanted=True)
-    except RunError:
-        return None
-    return recording
 
 
 def _is_random(fault: FaultTable) -> bool:

@@ -304,6 +304,10 @@ class ShrinkDocument(TypedDict):
     seed: int
     violates: list[str]
     why: str
+    evidence: list[str]
+    """The operations and events that prove the failure of the smallest experiment."""
+    faults: list[str]
+    """Each fault that is left, as TOML."""
     runs: int
     wall_s: float
     is_cut_short: bool

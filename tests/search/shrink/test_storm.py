@@ -1,0 +1,92 @@
+"""A failure among many faults shrinks to those that it needs, and the reports show each of them with the proof."""
+
+import re
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+
+REGISTER = """
+from chaosctl import Message, Pattern, Role
+
+class Read(Message):
+    key: int
+
+class ReadOk(Message):
+    value: int | None
+
+class Write(Message):
+    value: int
+
+class WriteOk(Message):
+    pass
+
+class Register(Role):
+    async def start(self):
+        self.starts = self.store.get("starts", int, 0) + 1
+        self.store.put("starts", self.starts)
+        await self.store.sync()
+
+    async def on_write(self, write: Write):
+        self.store.put("old", self.store.get("new", int))
+        self.store.put("new", write.value)
+        await self.store.sync()
+        await self.sleep(0.1 if write.value == 2 else 0)
+        await self.reply(write, WriteOk())
+
+    async def on_read(self, read: Read):
+        self.reads = getattr(self, "reads", 0) + 1
+        is_stale = self.starts > 6 and self.reads == 2
+        await self.reply(read, ReadOk(value=self.store.get("old" if is_stale else "new", int)))
+
+REGISTER = Pattern("register", "", {"register": Register}, ("key-value",), ("linearizable",), grace=0.2, settle=0)
+"""
+"""After six crashes, its second read returns the previous value."""
+
+STORM = """
+name = "storm"
+duration = "3s"
+system = { pattern = "register.py", nodes = 1 }
+faults = [
+    { kind = "crash", target = "random", at = "50ms", every = "50ms", count = 8, restart_after = "5ms" },
+    { kind = "pause", target = "random", at = "1s", every = { random = ["50ms", "100ms"] }, duration = "5ms" },
+]
+workload.options.keys = 1
+workload.script = [
+    { at = "600ms", node = "n1", f = "write", value = [0, 1] },
+    { at = "620ms", node = "n1", f = "write", value = [0, 2] },
+    { at = "640ms", node = "n1", f = "read", value = 0 },
+    { at = "660ms", node = "n1", f = "read", value = 0 },
+    { at = "2s", node = "n1", f = "read", value = 0 },
+    { at = "2.3s", node = "n1", f = "read", value = 0 },
+    { at = "2.6s", node = "n1", f = "read", value = 0 },
+]
+"""
+
+
+@pytest.fixture(autouse=True)
+def _files(tmp_path):
+    (tmp_path / "register.py").write_text(REGISTER)
+    (tmp_path / "storm.toml").write_text(STORM)
+
+
+def output_of(line):
+    return CliRunner().invoke(app, line.split(), catch_exceptions=False).output
+
+
+def diagram_of(file):
+    output_of(f"run --simulate --seed 1 {file}")
+    return re.search(r"\nsequence(.*)Left out", output_of("report storm"), re.DOTALL)[1]
+
+
+def test_each_fault_that_is_left_is_shown():
+    faults, evidence = output_of("shrink storm.toml --seed 1 --tries 30").split("are left:")[1].split("evidence:")
+    assert re.findall(r'kind = "(\w+)"', faults) == ["crash"] * 6
+    assert " read " in evidence
+    assert diagram_of(Path("results/storm/shrink/seed-1.toml")).count(" crash") == 6
+
+
+def test_the_diagram_has_the_read_that_saw_an_unfinished_write():
+    assert re.findall(r"ok: value (\d)", diagram_of("storm.toml")) == ["2", "1"]
