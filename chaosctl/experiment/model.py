@@ -942,6 +942,11 @@ class Experiment(Table):
         return self.system.has_named_programs or self.has_own_requests
 
     @property
+    def is_closed_loop(self) -> bool:
+        """Whether each client sends its next operation as soon as it has an answer, instead of at a rate."""
+        return self.workload.rate is None and not self.workload.script and not self.has_own_requests
+
+    @property
     def has_own_requests(self) -> bool:
         """Whether clients send requests whose meaning chaosctl does not know. It then looks at what they cause."""
         return self.workload.kind == APPLICATION_WORKLOAD

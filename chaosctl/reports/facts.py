@@ -33,7 +33,7 @@ from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import Outage, outages_of
 from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import fault_clause, message_limit, name_nodes
-from chaosctl.reports.formatting import span_text, time_text
+from chaosctl.reports.formatting import OF_CLIENT_TIME, span_text, time_text
 from chaosctl.reports.milestones import milestones_of
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import plural, printable
@@ -190,7 +190,12 @@ def _outages(recording: Recording) -> Iterator[Fact]:
         subject = f'"{period.f}" operations' if period.f else "operations"
         subject += f" at {_side_text(recording, period.side)}" if period.side else ""
         share = f"{floor(period.served_share * 100)} %"
-        yield Fact(period.start_ns, f"{share} of {subject} are served until {time_text(period.end_ns)}")
+        served = f"{subject} are served until {time_text(period.end_ns)}"
+        if demand.has_rate:
+            yield Fact(period.start_ns, f"{share} of {served}")
+        else:
+            counts = f"{period.served_count} of {period.due_count}"
+            yield Fact(period.start_ns, f"{counts} {served}, in {share} {OF_CLIENT_TIME}")
 
     answers: dict[Fact, None] = {}  # An ordered set: an outage that spans several partitions ends only once.
     for outage in outages:

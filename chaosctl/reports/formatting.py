@@ -33,6 +33,11 @@ PHASE_LABELS = {"before": "before faults", "faults": "during faults", "after": "
 PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 """Units that follow the number. Other metrics are counts, whose name says what they count."""
 
+OF_CLIENT_TIME = "of the clients' time"
+"""What availability is a share of in a closed loop, where one hanging operation holds back many others."""
+
+CLOSED_LOOP_NOTE = f"The workload has no rate, so availability is a share {OF_CLIENT_TIME}, not of their operations."
+
 
 # Metrics and numbers.
 
@@ -100,6 +105,13 @@ def with_deadline(metric: str, timeouts_s: Collection[float]) -> str:
         return metric
     (timeout_s,) = timeouts_s
     return f"{metric} in {timeout_s:g} s"
+
+
+def scope_label(metric: str, phase: str = "all", side: str = "", subject: str = "", *, is_closed_loop: bool) -> str:
+    """Return what a value covers: "whole run", or "of operations, during faults, minority side, write"."""
+    whole = OF_CLIENT_TIME if is_closed_loop else "of operations"
+    slices = (SLICE_LABELS.get(word, word) for word in (side, subject))
+    return join_nonempty(", ", whole if metric == "availability" else "", PHASE_LABELS.get(phase, phase), *slices)
 
 
 def _three_digits(value: float) -> str:

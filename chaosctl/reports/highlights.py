@@ -4,10 +4,10 @@
     takeover-time  0.103 s  threshold: at most 1 s
     detect-time    99.1 ms
 
-Availability comes first: the share of operations that were answered within their timeout, overall and by phase. Special
-lines may follow it: operations that were never sent or had to wait for the end of a fault, and how fast a broadcast
-spread. Then come the metrics that have a threshold, those that the experiment file lists in `highlight`, and the
-latency if it rose.
+Availability comes first, overall and by phase: the share of operations that were answered within their timeout, or
+without a rate their share of the clients' time. Special lines may follow it: operations that were never sent or had to
+wait for the end of a fault, and how fast a broadcast spread. Then come the metrics that have a threshold, those that
+the experiment file lists in `highlight`, and the latency if it rose.
 
 A threshold covers the whole run unless it has a scope. A scope is a phase (before, during or after the faults), a side
 of a partition, or one kind of operation.
@@ -22,15 +22,17 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.experiment.model import SIDES
 from chaosctl.reports.formatting import (
     PHASE_LABELS,
     SLICE_LABELS,
     format_bounds,
     format_rounded,
     join_nonempty,
+    scope_label,
     time_text,
 )
-from chaosctl.reports.summary import outage_name, overall_value, unit_of
+from chaosctl.reports.summary import outage_name, overall_value, time_share_words, unit_of
 from chaosctl.support.text import printable
 
 MAX_METRICS = 4
@@ -48,6 +50,8 @@ class Highlight(NamedTuple):
     name: str
     value: str
     note: str = ""
+    scope: str = PHASE_LABELS["all"]
+    """What the value covers, for the tile of a page. A line of text has room only for the note."""
 
 
 def highlights_of(run: StoredRun) -> list[Highlight]:
@@ -80,7 +84,7 @@ def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | Non
     if measured is None or measured.value is None:
         return None
     unit = unit_of(run, name)
-    notes = []
+    notes = [time_share_words(run, name)]
     if threshold is not None:
         notes.append(f"threshold{_scope_phrase(threshold)}: {format_bounds(threshold.min, threshold.max, unit)}")
     if name == "availability" and not (threshold and _has_scope(threshold)):
@@ -89,7 +93,23 @@ def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | Non
         notes.append(_outage_note(run, threshold))
 
     value = (">= " if measured.is_lower_bound else "") + format_rounded(measured.value, unit)
-    return Highlight(printable(name), value, printable(_with_warning(run, name, join_nonempty("; ", *notes))))
+    note = _with_warning(run, name, join_nonempty("; ", *notes))
+    subject = join_nonempty(", ", measured.f, measured.type)
+    is_closed_loop = run.recording.info.is_closed_loop
+    scope = scope_label(name, measured.phase, measured.side or "", subject, is_closed_loop=is_closed_loop)
+    return Highlight(printable(name), value, printable(note), printable(scope))
+
+
+def side_highlights(run: StoredRun) -> list[Highlight]:
+    """Return the availability of the two sides of a partition, or nothing unless both had clients."""
+    scope = scope_label("availability", "faults", is_closed_loop=run.recording.info.is_closed_loop)
+    note = _with_warning(run, "availability", "")
+    sides = [
+        Highlight(f"availability, {SLICE_LABELS[side]}", format_rounded(share.value, "share"), note, scope)
+        for side in SIDES
+        if (share := overall_value(run, "availability", "faults", side)) and share.value is not None
+    ]
+    return sides if len(sides) == len(SIDES) else []
 
 
 def _with_warning(run: StoredRun, metric: str, note: str) -> str:
@@ -134,7 +154,7 @@ def _waiting_operations(run: StoredRun) -> Iterator[Highlight]:
     waiting = run.metrics.find("operations", phase="faults", type="after-fault") if run.metrics else None
     if waiting is not None and waiting.value and waiting.value >= waiting.samples / 100:
         note = "in time, so available overall, but not during faults"
-        yield Highlight(SLICE_LABELS["after-fault"], f"{waiting.value:.0f}", note)
+        yield Highlight(SLICE_LABELS["after-fault"], f"{waiting.value:.0f}", note, "operations due during faults")
 
 
 def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
@@ -145,7 +165,8 @@ def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
         calm = "before" if "before" in latencies else "after"
         if calm in latencies and latencies.get("faults", 0) >= LATENCY_RISE * latencies[calm]:
             note = f"during faults; {calm} {format_rounded(latencies[calm], 'ms')}"
-            yield Highlight(name, format_rounded(latencies["faults"], "ms"), _with_warning(run, name, note))
+            value = format_rounded(latencies["faults"], "ms")
+            yield Highlight(name, value, _with_warning(run, name, note), PHASE_LABELS["faults"])
             return
 
 

@@ -25,7 +25,7 @@ from chaosctl.reports.commands import rerun_command, run_argument
 from chaosctl.reports.formatting import as_expected_note, first_paragraph, format_bounds, format_rounded, join_nonempty
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
-from chaosctl.reports.summary import threshold_name, unit_of
+from chaosctl.reports.summary import threshold_name, time_share_words, unit_of
 from chaosctl.support.text import plural, printable
 
 MAX_REASONS = 3
@@ -168,6 +168,7 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
 def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
     unit = unit_of(run, threshold.metric)
     value = "no value" if threshold.value is None else format_rounded(threshold.value, unit)
+    value = join_nonempty(" ", value, time_share_words(run, threshold.metric))
     allowed = format_bounds(threshold.min, threshold.max, unit)
     return printable(f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}.")
 

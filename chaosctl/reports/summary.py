@@ -26,6 +26,8 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics.demand import Result
 from chaosctl.reports.formatting import (
+    CLOSED_LOOP_NOTE,
+    OF_CLIENT_TIME,
     SLICE_LABELS,
     format_bounds,
     format_metric,
@@ -102,7 +104,8 @@ def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
     if threshold.value is None:
         return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
     at_least = ">= " if threshold.is_lower_bound else ""
-    return f"{at_least}{format_metric(threshold.value, unit)}, {required} ({count_text(threshold.samples, 'sample')})"
+    value = join_nonempty(" ", format_metric(threshold.value, unit), time_share_words(run, threshold.metric))
+    return f"{at_least}{value}, {required} ({count_text(threshold.samples, 'sample')})"
 
 
 # The metrics table.
@@ -133,6 +136,8 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     notes = [f"Zero throughout: {'; '.join(zeros)}."] if zeros else []
     if run.recording.info.grace and any(label.startswith("operations") for label, *_ in rows):
         notes.append("Counts include the grace period. Overall shares, rates and latencies do not.")
+    if time_share_words(run, "availability") and "availability" in metrics:
+        notes.append(CLOSED_LOOP_NOTE)
     return MetricTable(phases, rows, notes)
 
 
@@ -260,3 +265,8 @@ def unit_of(run: StoredRun, metric: str) -> str:
     """Return the unit of a metric, or "" if the run did not measure it."""
     measured = run.metrics.get(metric) if run.metrics else None
     return measured.unit if measured is not None else ""
+
+
+def time_share_words(run: StoredRun, metric: str) -> str:
+    """Return the words to put after a share that a reader would otherwise take for one of operations, or ""."""
+    return OF_CLIENT_TIME if metric == "availability" and run.recording.info.is_closed_loop else ""

@@ -111,7 +111,7 @@ class Plan:
             is_stepwise=experiment.stepwise,
             ignored_changes=tuple(experiment.expect.ignore),
             promises=experiment.expect.promises,
-            is_closed_loop=workload.rate is None and not workload.script and not experiment.has_own_requests,
+            is_closed_loop=experiment.is_closed_loop,
             is_scripted=bool(workload.script),
             is_simulated=is_simulated,
             extra_recovery_s=subject.extra_recovery_s,

@@ -374,6 +374,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
             for name, times in state.rare_events().items()
         },
         "metrics": _metric_quantiles(state.results),
+        "is_closed_loop": state.experiment.is_closed_loop,
         "highlight": [*(one.metric for one in state.experiment.expect.thresholds), *state.experiment.highlight],
         "wall_s": state.wall_s,
         "seeds_per_s": new_seeds / state.wall_s if state.wall_s else None,

@@ -19,6 +19,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.facts import MAX_FACTS, facts_of
 from chaosctl.reports.html import page
+from chaosctl.reports.story import story_of
 from chaosctl.reports.terminal import full, screen
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import EXPERIMENTS, HERE, plan_of, text_of
@@ -171,8 +172,7 @@ class Files:
         ]
         served = sum(bool(call.get("is_in_time")) for call in due)
         assert 0 <= percent < 100
-        if not self.info.get("is_closed_loop"):  # Without a rate, operations weigh as much as they took.
-            assert percent / 100 == pytest.approx(served / len(due), abs=0.01 + (1 + len(unsure)) / len(due))
+        assert percent / 100 == pytest.approx(served / len(due), abs=0.01 + (1 + len(unsure)) / len(due))
 
     def check_lost_writes(self, time, count):
         lost = json.loads((self.folder / "metrics.json").read_text())["lost-writes"]["values"]
@@ -208,6 +208,10 @@ def check_every_line(folder):
         elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? are served until (\S+) s', text):
             percent, f, nodes, until = match.groups()
             files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(percent))
+        elif match := re.match(r'(\d+) of (\d+) (?:"(.+)" )?operations(?: at (.+))? are served until (\S+) s', text):
+            served, due, f, nodes, until = match.groups()
+            percent = 100 * int(served) / int(due)
+            files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), percent)
         elif match := re.fullmatch(r'(\d+) (?:"(.+)" )?operations?(?: at (.+))? \w+ not served until (\S+) s', text):
             count, f, nodes, until = match.groups()
             files.check_count(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(count))
@@ -327,6 +331,15 @@ def test_chance_streaks_are_told_as_one_degraded_period(store, seed):
         "1000 40 % of operations are served until 2.500 s",
         "2500 n1 restarts",
     ]
+
+
+def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
+    builder = RunBuilder(is_closed_loop=True).call(0, 10).fault(1000, 2000)
+    for at_ms in range(1000, 2000, 100):
+        builder.call(at_ms, 10).call(at_ms + 10, 90, "fail")
+    run = store(builder, PASS)
+    assert "1000 10 of 20 operations are served until 2.000 s, in 10 % of the clients' time" in lines_of(run)
+    assert story_of(run).metrics[0].note.startswith("of the clients' time")
 
 
 def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):

@@ -35,6 +35,9 @@ class DegradedPeriod(NamedTuple):
     end_ns: int
     served_share: float
     """Weighted as in `availability`. Above 0 and below 1."""
+    served_count: int
+    due_count: int
+    """The operations that were due in the period. Those that were under way at its start count only for the share."""
     f: str
     """The kind of operation, if all other kinds were served. The share is then of that kind."""
     side: Side | None
@@ -127,7 +130,9 @@ def _period_of(
     samples = [sample for sample in samples if start_ns <= sample.time_ns < end_ns]
     served = sum(sample.weight for sample in samples if not demand.is_unserved(sample.call))
     if 0 < served < (total := sum(sample.weight for sample in samples)):
-        yield DegradedPeriod(start_ns, end_ns, served / total, f, side)
+        due = {sample.call.invoked.index: sample.call for sample in samples if sample.call.due_ns >= start_ns}
+        served_count = sum(not demand.is_unserved(call) for call in due.values())
+        yield DegradedPeriod(start_ns, end_ns, served / total, served_count, len(due), f, side)
 
 
 def _count_streaks(unserved: list[bool]) -> int:

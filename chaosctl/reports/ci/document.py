@@ -57,7 +57,7 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     faults: list[FaultRow]
     leaders: list[LeaderTerm]
     availability: list[Window]
-    """For each equal part of the run, the share of operations that were answered in time."""
+    """For each equal part of the run, the availability: a share of operations, or without a rate of their time."""
 
 
 def as_json(run: StoredRun) -> dict[str, Any]:

@@ -105,7 +105,7 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
         yield table(story.steps, (LEFT, RIGHT, LEFT, LEFT))
     yield from map(escape, story.not_tried)
     if story.metrics:
-        yield table([("Metric", "Value", ""), *story.metrics], (LEFT, RIGHT, LEFT))
+        yield table([("Metric", "Value", ""), *(metric[:3] for metric in story.metrics)], (LEFT, RIGHT, LEFT))
 
 
 def _result_table(title: str, results: list[ResultLine]) -> list[str]:

@@ -24,7 +24,7 @@ from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import LEFT_OUT, fact_rows, facts_of
-from chaosctl.reports.highlights import Highlight, metric_highlight
+from chaosctl.reports.highlights import Highlight, metric_highlight, side_highlights
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import figure_of_request, figure_of_run
@@ -93,6 +93,7 @@ def _run_page(run: StoredRun) -> str:
         run=run,
         story=story,
         highlights=_highlights(run, story),
+        sides=side_highlights(run),
         timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
         diagram=figure_of_run(run, [fact.time_ns for fact in facts[:MAX_TIMELINE_LINES]], clickable),
         summary=summary,
@@ -109,14 +110,19 @@ def _run_page(run: StoredRun) -> str:
 
 
 def _highlights(run: StoredRun, story: Story) -> list[Highlight]:
-    """Return the key metrics of the first screen. Availability and the main metric are always among them."""
+    """Return the tiles of the first screen. The two values that the index shows are always among them."""
     shown = list(story.metrics)
-    names = {metric.name for metric in shown}
-    if "availability" not in names:
+    if not any(metric.name == "availability" for metric in shown):
         shown.insert(0, Highlight("availability", "not measured"))
-    if (name := summary.main_metric(run)) not in names and (main := metric_highlight(run, name, None)):
+    main = metric_highlight(run, summary.main_metric(run), None)
+    if main and not any((metric.name, metric.scope) == (main.name, main.scope) for metric in shown):
         shown.append(main)
-    return shown
+    return [_without_repetition(metric) for metric in shown]
+
+
+def _without_repetition(tile: Highlight) -> Highlight:
+    """Drop the clauses of a tile's note that its scope already has."""
+    return tile._replace(note="; ".join(part for part in tile.note.split("; ") if part not in tile.scope.split(", ")))
 
 
 def _findings_page(exploration: ApplicationExploration, folder: Path) -> str:

@@ -41,7 +41,7 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
         examples = _failures_table(document, runs)
     else:
         examples = Table("Single run", heads=(), rows=list(runs.items()), note=WORST_RUN_NOTE)
-    tables = [examples, _undecided_table(document), *_metric_tables(document["metrics"])]
+    tables = [examples, _undecided_table(document), *_metric_tables(document)]
     return render_search_page("sweep", header, [*tables, _event_chart(document)])
 
 
@@ -63,13 +63,15 @@ def _undecided_table(document: SweepDocument) -> Table:
     return Table("Seeds without a verdict", ("number", "seeds", "reason"), rows)
 
 
-def _metric_tables(metrics: Mapping[str, sweep_text.Spread]) -> Iterator[Table]:
+def _metric_tables(document: SweepDocument) -> Iterator[Table]:
     """Yield the spread of the main metrics, and that of the others."""
+    metrics = document["metrics"]
     main_keys = sweep_text.main_metrics(metrics)
     other_keys = [key for key in metrics if sweep_text.is_shown_in_html(key) and key not in main_keys]
     for title, keys in (("Metrics: spread over the seeds", main_keys), ("More metrics", other_keys)):
         heads, *rows = sweep_text.metric_rows(metrics, keys)
-        yield Table(title, heads, rows, sweep_text.zeros_note(metrics, keys), "numbers", is_folded=keys is other_keys)
+        note = sweep_text.metrics_note(document, keys)
+        yield Table(title, heads, rows, note, "numbers", is_folded=keys is other_keys)
 
 
 def _event_chart(document: SweepDocument) -> BarChart:

@@ -19,7 +19,7 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.search_documents import CompareDocument, SweepDocument, label_text
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_results
 from chaosctl.analysis.metrics import depends_on_time
-from chaosctl.reports.formatting import format_rounded
+from chaosctl.reports.formatting import PHASE_LABELS, format_rounded, scope_label
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, compare_answer, sweep_text
 from chaosctl.reports.summary import main_metric, unit_of
 from chaosctl.support.errors import BadInput
@@ -53,6 +53,7 @@ class Trend:
     samples: Sequence[Sample]
     note: str
     """Says which sample is printed, and what the others are."""
+    scope: str = PHASE_LABELS["all"]
 
     def text(self, sample: Sample) -> str:
         """Return "87.8 %", ">= 2.10 s" or "not measured"."""
@@ -81,7 +82,8 @@ def of_runs(newest: StoredRun, earlier: Sequence[Path]) -> list[Trend]:
     for name in filter(None, ("availability", main_metric(newest))):
         samples = [_sample_of_run(name, *run) for run in runs]
         unit = "share" if name == "availability" else unit_of(newest, name)
-        trends.append(Trend(printable(name), unit, samples[-1], samples, note))
+        scope = scope_label(name, is_closed_loop=newest.recording.info.is_closed_loop)
+        trends.append(Trend(printable(name), unit, samples[-1], samples, note, scope))
     return trends
 
 
@@ -93,7 +95,8 @@ def of_sweep(document: SweepDocument) -> list[Trend]:
         spread = document["metrics"][f"{name}/all"]
         samples = {at: Sample(at, float(spread[at]), at in spread.get("at_least", ())) for at in sweep_text.QUANTILES}
         note = f"median of {spread['seeds']:,} {plural(spread['seeds'], 'seed')}"
-        trends.append(Trend(printable(name), spread["unit"], samples["median"], list(samples.values()), note))
+        scope = scope_label(name, is_closed_loop=document["is_closed_loop"])
+        trends.append(Trend(printable(name), spread["unit"], samples["median"], list(samples.values()), note, scope))
     return trends
 
 

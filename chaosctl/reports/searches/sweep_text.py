@@ -24,7 +24,7 @@ from typing import Any
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.formatting import format_metric
+from chaosctl.reports.formatting import CLOSED_LOOP_NOTE, format_metric
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
@@ -54,7 +54,7 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
             *_reason_lines("seeds that could not be run", document["broken"], width),
             *_worker_crashes(document["died"], width),
             *_reason_lines("unknown", document["unknown"], width),
-            *_metrics_table(document["metrics"], width),
+            *_metrics_table(document, width),
         ]
     )
 
@@ -224,10 +224,13 @@ def _is_always_zero(metric: Spread) -> bool:
     return "at_least" not in metric and all(metric[quantile] == 0 for quantile in QUANTILES)
 
 
-def zeros_note(metrics: Mapping[str, Spread], keys: Collection[str]) -> str:
-    """Name those of the metrics `keys` that get no row, or return ""."""
-    labels = [_metric_label(key) for key in keys if _is_always_zero(metrics[key])]
-    return f"Zero with every seed: {', '.join(labels)}." if labels else ""
+def metrics_note(document: SweepDocument, keys: Collection[str]) -> str:
+    """Name those of the metrics `keys` that get no row, and say if availability is a share of time."""
+    labels = [_metric_label(key) for key in keys if _is_always_zero(document["metrics"][key])]
+    sentences = [f"Zero with every seed: {', '.join(labels)}."] if labels else []
+    if document["is_closed_loop"] and any(MetricKey.parse(key).metric == "availability" for key in keys):
+        sentences.append(CLOSED_LOOP_NOTE)
+    return " ".join(sentences)
 
 
 def _metric_label(key_text: str) -> str:
@@ -237,8 +240,9 @@ def _metric_label(key_text: str) -> str:
     return printable(" ".join([key.metric, *phase, *key.slices]))
 
 
-def _metrics_table(metrics: Mapping[str, Spread], width: int) -> Iterator[str]:
+def _metrics_table(document: SweepDocument, width: int) -> Iterator[str]:
     """Yield a table of the main metrics."""
+    metrics = document["metrics"]
     keys = main_metrics(metrics)
     if not keys:
         return
@@ -246,7 +250,7 @@ def _metrics_table(metrics: Mapping[str, Spread], width: int) -> Iterator[str]:
     if max(map(len, lines)) > width:
         lines = align_table(metric_rows(metrics, keys, NARROW_QUANTILES))
     yield from ("", *lines)
-    if note := zeros_note(metrics, keys):
+    if note := metrics_note(document, keys):
         yield from wrap(note, width, break_on_hyphens=False)
 
     omitted = sum(map(_is_for_whole_run, metrics)) - len(keys)

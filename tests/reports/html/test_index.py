@@ -49,7 +49,7 @@ def test_newest_verdicts_come_with_the_unexpected_first_and_each_has_its_page():
     z, a = index()
     assert words(z).startswith("✗ FAIL z (expected pass)")
     assert words(a).startswith("✓ PASS a (as expected)")
-    assert re.search(r"availability 100 % newest of 2 runs latency-p99 [\d.]+ ms", words(z))
+    assert re.search(r"availability 100 % of operations, whole run newest of 2 runs latency-p99 [\d.]+ ms", words(z))
     assert re.findall(r'class="sample( worse)?"', z) == ["", " worse"] * 2
     assert "<title>fail: z" in linked_page(z), "the last command did not run it"
     assert "<title>pass: a" in linked_page(a)
@@ -81,7 +81,7 @@ def test_lower_bounds_and_missing_values_do_not_look_exact():
     chaosctl("report", "--html")
 
     (entry,) = index()
-    assert words(entry).endswith("availability not measured 1 run latency-p99 >= 2 s 1 run")
+    assert words(entry).endswith("availability not measured 1 run latency-p99 >= 2 s whole run 1 run")
     assert "<circle" not in entry
 
 

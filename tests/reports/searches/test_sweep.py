@@ -30,6 +30,7 @@ ALL_PASSED = {
     "unknown": [],
     "broken": [],
     "died": {},
+    "is_closed_loop": False,
     "medians": {"hit": 3, "lost": 17.5, "leaders": 2},
     "sometimes": {"refused": {"seeds": 1990, "median": 2}},
     "metrics": {},

@@ -82,6 +82,8 @@ class SweepDocument(TypedDict):
     """By name, the rare events that should happen in some seeds. If one never does, the sweep has not tested it."""
     metrics: dict[str, dict[str, Any]]
     """For each metric, its `unit`, the number of `seeds`, and the quantiles. `at_least` names lower bounds."""
+    is_closed_loop: bool
+    """Whether the workload has no rate. Availability is then a share of the clients' time."""
     highlight: list[str]
     """The metrics that the experiment names in its thresholds and in `highlight`."""
     wall_s: float
