@@ -82,6 +82,25 @@ def test_tiles_name_their_phase_and_side(open_page, simulated):
     assert "of operations, whole run" in overall.text
 
 
+def test_play_steps_through_every_row_until_it_is_paused(open_page, simulated):
+    browser = open_page(simulated("paxos/duel"))
+    browser.execute_script(
+        "window.setTimeout = (action) => { window.due = action; return 1; };"
+        "window.clearTimeout = () => { window.due = null; };"
+    )
+    play_to_end = "let steps = 0; for (; window.due && steps < 999; steps++) window.due(); return steps;"
+    button = browser.find_element(By.XPATH, "//button[.='Play']")
+    button.click()
+    assert button.text == "Pause"
+    assert browser.execute_script(play_to_end) == len(texts(browser)) - 1
+    assert (button.text, texts(browser, ".later")) == ("Play", [])
+
+    button.click()
+    button.click()
+    assert browser.execute_script(play_to_end) == 0
+    assert len(texts(browser, ".step:not(.later)")) == 1
+
+
 def test_folds_open_to_what_they_count_and_acceptors_show_their_ballots(open_page, simulated, monkeypatch):
     monkeypatch.setattr(Diagram, "rows", partialmethod(Diagram.rows, limit=16))
     browser = open_page(simulated("paxos/duel"))

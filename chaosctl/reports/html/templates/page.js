@@ -8,6 +8,7 @@
   const ROWS_BEFORE = 10, ROWS_AFTER = 13; // Around the time of a line of the timeline.
   const ROWS_PER_CLICK = 30; // From a fold of the log.
   const LOG_ENTRIES = 8; // Of Raft, in the table of states.
+  const PLAY_MS = 900; // Per row.
   const STATUS = { r: "running", l: "leader", p: "paused", d: "down" };
 
   function element(tag, attributes, ...children) {
@@ -156,9 +157,10 @@
       this.part = (selector) => root.querySelector(selector);
       this.first = JSON.parse(root.dataset.diagram);
       const actions = {
+        play: () => (this.timer ? this.pause() : this.play()),
         back: () => this.move(-1),
         step: () => this.move(1),
-        all: () => this.select(null),
+        all: () => this.showAll(),
         first: () => this.showFirst(),
         operation: () => this.showOperation(this.current.operation),
         time: () => this.showTime(this.current.time_ns),
@@ -170,6 +172,7 @@
     }
 
     show(diagram, rows, title) {
+      this.pause();
       Object.assign(this, { diagram, rows: [...rows], current: null });
       this.part(".title").textContent = title;
       this.part(".caption").textContent = diagram.caption;
@@ -299,6 +302,32 @@
       this.part(".states .cells").replaceChildren(stateTable(steps, this.diagram, transaction, Boolean(current)));
     }
 
+    showAll() {
+      this.pause();
+      this.select(null);
+    }
+
+    // Steps on to the last row, or from there starts again. Any step of the reader pauses it.
+    play() {
+      const last = this.rows.findLast((row) => !isFold(row));
+      if (this.current === last) this.select(null);
+      if (!this.move(1) || this.current === last) return;
+      // A step scrolls to its row, which would pull back a reader who has scrolled away.
+      this.timer = setTimeout(() => (this.isInSight() ? this.play() : this.pause()), PLAY_MS);
+      this.part("[data-action=play]").textContent = "Pause";
+    }
+
+    pause() {
+      clearTimeout(this.timer);
+      this.timer = null;
+      this.part("[data-action=play]").textContent = "Play";
+    }
+
+    isInSight() {
+      const { top, bottom } = this.part(".wide").getBoundingClientRect();
+      return top < innerHeight && bottom > innerHeight / 4;
+    }
+
     // Returns whether there was a row to move to.
     move(by) {
       const steps = this.rows.filter((row) => !isFold(row));
@@ -309,6 +338,7 @@
     }
 
     stepTo(row) {
+      this.pause();
       this.select(row);
       this.groups.get(row).querySelector(".backing").scrollIntoView({ block: "nearest", inline: "nearest" });
       const isTableBelow = this.part("aside").offsetLeft === this.root.offsetLeft;
@@ -332,12 +362,9 @@
   document.addEventListener("keydown", (event) => {
     const by = { ArrowDown: 1, ArrowRight: 1, ArrowUp: -1, ArrowLeft: -1, Escape: 0 }[event.key];
     if (by === undefined || event.altKey || event.ctrlKey || event.metaKey || event.shiftKey) return;
-    const inSight = figures.filter((figure) => {
-      const { top, bottom } = figure.part(".wide").getBoundingClientRect();
-      return top < innerHeight && bottom > innerHeight / 4;
-    });
+    const inSight = figures.filter((figure) => figure.isInSight());
     const figure = inSight.find(({ root }) => root.contains(event.target)) ?? inSight[0];
-    if (by === 0) figure?.select(null);
+    if (by === 0) figure?.showAll();
     else if (figure?.move(by)) event.preventDefault();
   });
 
