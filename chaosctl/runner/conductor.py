@@ -147,5 +147,10 @@ class Conductor:
         if not self._is_closed:
             self.journal.recorder.flush()
             planned_s = self.plan.experiment.duration + self.plan.grace_s
-            progress.advance(f"{self.clock.now_ns() / NS_PER_S:.0f} of {planned_s:.0f} s")
+            now_s = max(0, self.clock.now_ns() // NS_PER_S)
+            # Recovery, settling and the final reads follow the workload, and their length is not known in advance.
+            is_overtime = now_s > planned_s
+            progress.advance(
+                f"{now_s} s, waiting for the final state" if is_overtime else f"{now_s} of {planned_s:g} s"
+            )
             self.clock.call_at(self.clock.now_ns() + FLUSH_INTERVAL_NS, self._flush_periodically)

@@ -1,6 +1,7 @@
 """A long run says what it is doing, and a short one does not."""
 
 import math
+import re
 
 from typer.testing import CliRunner
 
@@ -19,6 +20,13 @@ def test_a_long_run_reports_its_steps(tmp_path, monkeypatch):
     stderr = stderr_of_run(tmp_path)
     for step in ("Simulating: 1 of ", "Measuring availability", "Checking agreement", "Reading the run"):
         assert step in stderr
+
+
+def test_progress_never_exceeds_its_total(monkeypatch):
+    monkeypatch.setattr(progress, "LOG_INTERVAL_S", 0)
+    stderr = CliRunner().invoke(app, ["run", "paxos/no-fault", "--simulate", "--set", "settle=9s"]).stderr
+    assert "waiting for the final state" in stderr
+    assert all(float(now) <= float(total) for now, total in re.findall(r"(\S+) of (\S+) s\n", stderr))
 
 
 def test_a_short_run_reports_no_steps(tmp_path, monkeypatch):
