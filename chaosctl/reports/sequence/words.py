@@ -157,13 +157,21 @@ def _value_text(value: Any, depth: int = 0) -> str:
         case list() | dict() if depth == MAX_DEPTH:
             text = "..."
         case dict():
-            text = " ".join(f"{key} {_value_text(item, depth + 1)}" for key, item in list(value.items())[:MAX_ITEMS])
-            text += " ..." if len(value) > MAX_ITEMS else ""
+            fields = ((key, _value_text(item, depth + 1)) for key, item in value.items())
+            return _whole_items([f"{_value_text(key)} {words}" for key, words in fields if words])
         case list() if len(value) > MAX_ITEMS:
             text = f"{len(value)} items"
         case list():
             items = [_value_text(item, depth + 1) or "?" for item in value]
-            text = f"[{' '.join(items)}]" if items else ""
+            return f"[{_whole_items(items)}]" if items else ""
         case _:
             text = str(value)
     return printable(text, MAX_VALUE_CHARS)
+
+
+def _whole_items(items: list[str]) -> str:
+    """Join the first item and those that fit after it, and count the others. Half an item would say nothing."""
+    shown = items[:MAX_ITEMS]
+    while len(shown) > 1 and len(" ".join(shown)) > MAX_VALUE_CHARS:
+        shown.pop()
+    return " ".join(shown) + (f" and {len(items) - len(shown)} more" if len(shown) < len(items) else "")
