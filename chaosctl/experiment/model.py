@@ -715,7 +715,7 @@ class FaultTable(Table):
     """In a file with `application`: the operation, or the request of the scenario, that is sent for this fault.
     With `count`, the trial is repeated until it goes wrong."""
     target: str | list[str] | None = None
-    """Affected nodes: names, a role, `leader`, `random`, `minority`, `all`."""
+    """Affected nodes: names, a role, `leader`, `follower`, `random`, `minority`, `all`."""
 
     def target_kinds(self) -> tuple[str, ...]:
         """Return the valid kinds of target: "node", "server" or "service". Empty if the fault takes no target."""

@@ -13,12 +13,12 @@ Random choices use `control.random` and lists in a fixed order, so the same seed
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from chaosctl.experiment.model import is_client
-from chaosctl.experiment.validation.scope import GENERIC_TARGETS, LEADER_TARGETS, MAELSTROM_SERVICES
+from chaosctl.experiment.validation.scope import FOLLOWER, GENERIC_TARGETS, LEADER_TARGETS, MAELSTROM_SERVICES
 from chaosctl.faults.control import Control
 from chaosctl.node.pattern import majority
 from chaosctl.support.errors import BadInput
 
-TARGET_KEYWORDS = (*LEADER_TARGETS, *GENERIC_TARGETS, "rest")
+TARGET_KEYWORDS = (*LEADER_TARGETS, FOLLOWER, *GENERIC_TARGETS, "rest")
 """The keywords that stand for nodes."""
 
 Target = str | Sequence[str]
@@ -28,8 +28,8 @@ Target = str | Sequence[str]
 def resolve_target(target: Target, control: Control, taken: Collection[str] = ()) -> list[str]:
     """Return the nodes that a target currently stands for, sorted by `sort_nodes`. The list may be empty.
 
-    `random`, `minority`, `majority` and `rest` avoid the nodes in `taken` and those of earlier entries of the target.
-    Raises BadInput for an unknown name.
+    `follower`, `random`, `minority`, `majority` and `rest` avoid the nodes in `taken` and those of earlier entries of
+    the target. Raises BadInput for an unknown name.
     """
     chosen: set[str] = set()
     for name in target_names(target):
@@ -69,14 +69,14 @@ def is_among(name: str, ends: frozenset[str]) -> bool:
     return name in ends or ("clients" in ends and is_client(name))
 
 
-def asks_for_leader(target: Target | None) -> bool:
+def asks_for_leader(target: Target | None, control: Control) -> bool:
     """Return whether the target has a keyword whose meaning changes during a run."""
-    return any(name in LEADER_TARGETS for name in target_names(target))
+    return any(name in LEADER_TARGETS or _means_follower(name, control) for name in target_names(target))
 
 
 def is_leader_missing(target: Target | None, control: Control) -> bool:
     """Return whether the target asks for a leader while there is none."""
-    return asks_for_leader(target) and not control.leaders()
+    return asks_for_leader(target, control) and not control.leaders()
 
 
 def sort_nodes(nodes: Collection[str], control: Control) -> list[str]:
@@ -87,12 +87,14 @@ def sort_nodes(nodes: Collection[str], control: Control) -> list[str]:
 def name_matcher(name: str | None, control: Control) -> Callable[[str], bool]:
     """Return a predicate for the senders or receivers that `name` stands for. None matches all.
 
-    Leaders are looked up on every call. Any other name is resolved now, so "random" keeps its choice.
+    Leaders and followers are looked up on every call. Any other name is resolved now, so "random" keeps its choice.
     """
     if name is None:
         return lambda _other: True
     if name in LEADER_TARGETS:
         return lambda other: other in _leaders(name, control)
+    if _means_follower(name, control):
+        return lambda other: other in _followers(control)
     ends = resolve_ends(name, control)
     return lambda other: is_among(other, ends)
 
@@ -115,7 +117,7 @@ def _resolve_name(name: str, control: Control, taken: Collection[str]) -> Collec
         return _leaders(name, control)
     if name in control.placement:
         return control.placement[name]
-    if name in ("random", "minority", "majority"):
+    if name in ("random", FOLLOWER, "minority", "majority"):
         return _sample(name, candidates, control)
     if name == "all":
         return control.nodes
@@ -130,9 +132,29 @@ def _leaders(keyword: str, control: Control) -> list[str]:
     return leaders[:1] if keyword == "leader" else leaders
 
 
+def _means_follower(name: str, control: Control) -> bool:
+    return name == FOLLOWER and name not in (*_single_targets(control), *control.placement)
+
+
+def _followers(control: Control) -> list[str]:
+    """Return the running nodes that do not claim to lead. Without a leader, there are none.
+
+    If the leader shares roles with other nodes, the rarest of them decides: a standby counts, and a worker does not.
+    """
+    leaders = set(control.leaders())
+    if not leaders:
+        return []
+    peers = [set(hosts) - leaders for hosts in control.placement.values() if leaders.intersection(hosts)]
+    followers = min(filter(None, peers), key=len, default=set(control.nodes) - leaders)
+    return [node for node in control.live() if node in followers]
+
+
 def _sample(keyword: str, candidates: list[str], control: Control) -> list[str]:
     """Choose from `candidates` at random: one node, running if possible, or a minority or majority of the cluster."""
-    if keyword == "random":
+    if keyword == FOLLOWER:
+        candidates = [node for node in _followers(control) if node in candidates]
+        count = 1
+    elif keyword == "random":
         running = [node for node in control.live() if node in candidates]
         if running:
             candidates = running

@@ -140,7 +140,7 @@ class TriggerPoint:
 
     def nodes(self, control: Control) -> list[str]:
         """Return the nodes to arm the point on: the named ones, or else all hosts of its role."""
-        if self.node is not None and not asks_for_leader(self.node):
+        if self.node is not None and not asks_for_leader(self.node, control):
             return [node for node in control.nodes if self.is_node(node)]
         role = self.name.partition(".")[0]
         return sort_nodes(control.placement.get(role, control.nodes), control)
@@ -171,7 +171,7 @@ def self_acting_nodes(fault: Fault, point: TriggerPoint, control: Control) -> li
     # "leader" can therefore be resolved now.
     if point.name == EVERY_POINT and fault.target is not None:
         return resolve_target(fault.target, control)
-    if asks_for_leader(point.node) or asks_for_leader(fault.target):
+    if asks_for_leader(point.node, control) or asks_for_leader(fault.target, control):
         return []  # Another node may lead by the time the point is reached.
 
     nodes_at_point = point.nodes(control)

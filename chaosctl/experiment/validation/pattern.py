@@ -11,6 +11,7 @@ from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import check_options, fits
 from chaosctl.experiment.validation.scope import (
+    FOLLOWER,
     GENERIC_TARGETS,
     LEADER_TARGETS,
     Scope,
@@ -28,7 +29,7 @@ class PatternScope(Scope):
     """`system.pattern`. A pattern declares its own defaults, so the file gets none."""
 
     own_keys = (("system", "broken"), ("system", "roles"), ("system", "options"))
-    target_keywords = (*GENERIC_TARGETS, *LEADER_TARGETS)
+    target_keywords = (*GENERIC_TARGETS, *LEADER_TARGETS, FOLLOWER)
     pattern: Pattern
 
     def __init__(

@@ -35,6 +35,9 @@ GENERIC_TARGETS = ("random", "minority", "majority", "all")
 LEADER_TARGETS = ("leader", "leaders")
 """Targets that are valid only if chaosctl can tell which node leads."""
 
+FOLLOWER = "follower"
+"""A node that does not lead. It is a common name, so a node or a role that has it takes precedence."""
+
 RESERVED_NODE_NAMES = (RUNNER, *MAELSTROM_SERVICES, *GENERIC_TARGETS, *LEADER_TARGETS, "rest", "clients")
 """Names that no node may have."""
 
@@ -170,7 +173,7 @@ class Scope:
             return
         if word in GENERIC_TARGETS or (may_be_rest and word == "rest"):
             return
-        if word in LEADER_TARGETS:
+        if self._needs_leader(word):
             self.check_leader(word, path)
         elif word == "rest":
             self.diagnostics.add(path, '"rest" is only valid in `groups`.')
@@ -193,12 +196,12 @@ class Scope:
         """Accept a sender or receiver of messages: a node, a client, a role or one of MAELSTROM_SERVICES."""
         if word in (*MAELSTROM_SERVICES, "clients") or (may_be_leader_or_all and word == "all"):
             return
-        if may_be_leader_or_all and word in LEADER_TARGETS:
+        if may_be_leader_or_all and self._needs_leader(word):
             self.check_leader(word, path)
         elif is_client(word):
             self._check_client(word, path)
         else:
-            keywords = (*LEADER_TARGETS, "all") if may_be_leader_or_all else ()
+            keywords = (*LEADER_TARGETS, FOLLOWER, "all") if may_be_leader_or_all else ()
             self._check_node_or_role(word, path, "node, client or role", keywords)
 
     def check_node(self, word: str, path: KeyPath) -> None:
@@ -234,6 +237,9 @@ class Scope:
     def serving_nodes(self) -> Sequence[str]:
         """Return the nodes that clients talk to. Call it only if `[system]` has no error."""
         return self.experiment.system.node_names()
+
+    def _needs_leader(self, word: str) -> bool:
+        return word in LEADER_TARGETS or (word == FOLLOWER and word not in (*(self.nodes or ()), *(self.roles or ())))
 
     def _check_client(self, word: str, path: KeyPath) -> None:
         if self.nodes is None or self.diagnostics.has_error_at("system"):
