@@ -36,7 +36,7 @@ COMMAND_GROUPS = {
     },
     "Search for failures": {
         "sweep": CommandEntry("sweep:sweep", "Simulate many seeds. Show failures and the spread of each metric."),
-        "explore": CommandEntry("explore:explore", "Try every single fault at every point and message."),
+        "explore": CommandEntry("explore:explore", "Test your application or a pattern with every single fault."),
         "shrink": CommandEntry("shrink:shrink", "Find the smallest experiment that still fails."),
         "compare": CommandEntry("compare:compare", "Run variants side by side with the same seeds."),
         "replay": CommandEntry("replay:replay", "Repeat a recorded simulation and compare the results."),

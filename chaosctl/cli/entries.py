@@ -228,7 +228,7 @@ def _metric_entry(name: str) -> MetricEntry:
 def _experiment_entry(name: str) -> ExperimentEntry:
     """Describe a built-in experiment without validating its file."""
     data = _read_experiment(name)
-    topics = "".join(f"{topic.term}: " for topic in TOPICS if name.startswith(topic.prefix))
+    topics = "".join(f"{topic.term}: " for topic in TOPICS if name.startswith(topic.prefixes))
     return ExperimentEntry(
         name=name,
         text=topics + data.get("description", ""),

@@ -67,7 +67,7 @@ def explore(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
     as_html: Annotated[bool, typer.Option("--html", help="Also write an HTML page.")] = False,
 ) -> None:
-    """Try every single fault at every point and message.
+    """Test your application or a pattern with every single fault.
 
     chaosctl crashes or stalls a node at each named point, and drops, delays or duplicates each message. Use an
     experiment with few operations. chaosctl ignores its thresholds and its faults, except those of kind "operator". It

@@ -12,8 +12,6 @@ them. The overview needs neither, which keeps it fast.
 import re
 from collections.abc import Collection
 from enum import StrEnum
-from itertools import chain
-from textwrap import TextWrapper
 from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
@@ -21,20 +19,17 @@ import typer
 from chaosctl.analysis.checks import CHECKS
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.output import print_json
-from chaosctl.cli.topics import TOPICS, experiments_for_term
+from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.faults import FAULTS
-from chaosctl.patterns import patterns_by_group
+from chaosctl.patterns import PATTERNS
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.errors import BadInput
 
 if TYPE_CHECKING:
     from chaosctl.cli.entries import Entry
-
-FIRST_EXPERIMENT = "raft-election/leader-crash"
-OVERVIEW_WIDTH = 80
 
 
 class Kind(StrEnum):
@@ -63,6 +58,7 @@ class OverviewLine(NamedTuple):
 
 
 OVERVIEW = {
+    Kind.PATTERNS: OverviewLine(PATTERNS, "Built-in systems: ", ("raft", "paxos", "two-phase-commit")),
     Kind.SYSTEMS: OverviewLine(SYSTEMS, "Real ones: ", ("etcd", "redis-sentinel")),
     Kind.FAULTS: OverviewLine(FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
     Kind.WORKLOADS: OverviewLine(WORKLOADS, "What clients do: ", ("key-value", "set", "counter")),
@@ -99,7 +95,7 @@ def list_(
         phrase = " ".join([kind, *words])
         kind = Kind.EXPERIMENTS.value
         entries = _search_experiments(phrase, catalogue_entries(kind))
-        text = entry_lines(entries)
+        text = "\n".join([entry_lines(entries), *_recommendations(phrase)])
     elif words:
         entry = find_entry(kind, " ".join(words))
         entries = [entry]
@@ -134,6 +130,13 @@ def _search_experiments(phrase: str, experiments: list["Entry"]) -> list["Entry"
     return matches
 
 
+def _recommendations(phrase: str) -> list[str]:
+    """Return lines with the commands of the topics whose term or command has all words of a phrase."""
+    words = set(_padded_words(phrase).split())
+    topics = [topic for topic in TOPICS if words <= set(_padded_words(f"{topic.term} {topic.command}").split())]
+    return ["", "Start with:", *map(_topic_row, topics)] if words and topics else []
+
+
 def _padded_words(text: str) -> str:
     """Return the words in lower case, each between spaces, so that "CAP" does not match "capacity"."""
     return " ".join(["", *re.findall(r"\w+", text.casefold(), re.ASCII), ""])
@@ -141,23 +144,16 @@ def _padded_words(text: str) -> str:
 
 def _overview() -> list[str]:
     """Return the lines of the overview: a count and some examples per kind."""
-    groups = patterns_by_group()
-    lines = [
-        _overview_row(Kind.EXPERIMENTS, library.experiment_names(), f"Start with {FIRST_EXPERIMENT}, or with a topic:"),
-        *(f"  {topic.term:<21}{topic.starting_experiment}" for topic in TOPICS),
-        _overview_row(Kind.PATTERNS, list(chain(*groups.values())), "Built-in systems under test:"),
+    return [
+        _overview_row(Kind.EXPERIMENTS, library.experiment_names(), "Start with a topic:"),
+        *map(_topic_row, TOPICS),
+        *(_overview_row(kind, line.names, line.text()) for kind, line in OVERVIEW.items()),
+        "More:  chaosctl list patterns   chaosctl list faults crash   chaosctl list XA",
     ]
-    for group, names in groups.items():
-        label = f"  {group:<14}"
-        wrapper = TextWrapper(OVERVIEW_WIDTH, label, subsequent_indent=" " * len(label), break_on_hyphens=False)
-        lines += wrapper.wrap(", ".join(names))
-    lines += [_overview_row(kind, line.names, line.text()) for kind, line in OVERVIEW.items()]
-    lines += [
-        "",
-        "One kind, or one name:   chaosctl list faults    chaosctl list faults partition",
-        "Search the experiments:  chaosctl list XA",
-    ]
-    return lines
+
+
+def _topic_row(topic: Topic) -> str:
+    return f"  {topic.term:<21}chaosctl {topic.command}"
 
 
 def _overview_row(kind: Kind, names: Collection[str], text: str) -> str:

@@ -9,21 +9,34 @@ from chaosctl.experiment.library import experiment_names
 
 
 class Topic(NamedTuple):
-    """A textbook term, how the names of its experiments begin, and the experiment to start with."""
+    """A textbook term, and the arguments of the command that shows its point."""
 
     term: str
-    prefix: str
-    starting_experiment: str
+    command: str
+    prefixes: tuple[str, ...] = ()
+    """How the names of its experiments begin, if they do not tell the term. Their descriptions then begin with it."""
 
 
 TOPICS = (
-    Topic("CAP", "cap/", "cap/multi-paxos"),
-    Topic("BASE", "base/", "base/together"),
-    Topic("XA, 2PC", "two-phase-commit/", "two-phase-commit/manager-crash"),
-    Topic("TCC", "tcc/", "tcc/manager-crash"),
-    Topic("local message table", "outbox/", "outbox/sender-crash"),
-    Topic("hot standby", "leader-workers/hot-", "leader-workers/hot-automatic"),
-    Topic("cold standby", "leader-workers/cold-", "leader-workers/cold-automatic"),
+    Topic("elections", "run raft-election/leader-crash"),
+    Topic("leader and workers", "run leader-workers/none"),
+    Topic("hot, cold standby", "compare leader-workers/{hot,cold}-automatic \\\n    --seeds 9 --metric takeover-time"),
+    Topic("split brain", "run split-brain/two-three-both-serve"),
+    Topic("no split brain", "run split-brain/two-three-refuses"),
+    Topic("CAP, CP and AP", "compare cap/{multi-paxos,eventual} --seeds 9", ("cap/",)),
+    Topic("BASE", "run orders/partition", ("base/", "orders/")),
+    Topic("XA, 2PC", "run two-phase-commit/manager-crash", ("two-phase-commit/",)),
+    Topic("TCC", "run tcc/manager-crash"),
+    Topic("message transaction", "run message-transaction/producer-crash"),
+    Topic("local message table", "run outbox/sender-crash", ("outbox/",)),
+    Topic("Paxos", "run paxos/duel"),
+    Topic("Paxos, roles apart", "run paxos/roles-apart"),
+    Topic(
+        "contention",
+        "compare transfers/claim --seeds 9 \\\n"
+        "    --vary system.pattern=two-phase-commit,tcc --vary workload.options.hot=0,1",
+        ("transfers/claim",),
+    ),
 )
 
 _ELECTIONS = ("takeover/", "elections/", "raft-election/", "bully/", "ring/", "lease/")
@@ -35,23 +48,27 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Cluster, server, replica, data replica, fault tolerance.
     "集群 服务器 副本 数据副本 容错性": ("base/replicated", "cap/"),
     # Centralized, leader, worker machine, assigning tasks, single point of failure.
-    "中心化 领导 领导者 工作机器 分配任务 worker 单点问题 单点故障": ("leader-workers/",),
+    "中心化 领导 领导者 工作机器 分配任务 worker leader-and-workers 单点问题 单点故障": ("leader-workers/",),
     # Bottleneck, capacity, performance, throughput, concurrency.
     "瓶颈 能力问题 性能 吞吐量 高并发 并发量": ("leader-workers/bottleneck", "transfers/claim"),
     # Primary and standby; hot and cold standby; automatic and manual failover.
     "主备 备机": ("leader-workers/hot-", "leader-workers/cold-", "primary-backup/"),
-    "热备": ("leader-workers/hot-",),
-    "冷备": ("leader-workers/cold-",),
+    "热备 hot-standby": ("leader-workers/hot-",),
+    "冷备 cold-standby": ("leader-workers/cold-",),
     "自动切换": ("leader-workers/hot-automatic", "leader-workers/cold-automatic"),
     "手动切换": ("leader-workers/hot-manual", "leader-workers/cold-manual"),
     # Crash, outage, node failure.
     "崩溃 宕机 节点故障": ("leader-workers/none", "leader-workers/leader-crash", "takeover/", "transactions/"),
     # Decentralized, leader election.
-    "去中心化 选举 选举机制 选主": _ELECTIONS,
+    "去中心化 选举 选举机制 选主 election elections": _ELECTIONS,
     # Split brain, conflicting data.
     "脑裂 数据冲突 冲突": ("split-brain/",),
     # Refusing service, majority, minority.
-    "拒绝服务 多数派 少数派": ("split-brain/two-three-refuses", "split-brain/two-two-", "split-brain/one-way-refuses"),
+    "拒绝服务 多数派 少数派 no-split-brain": (
+        "split-brain/two-three-refuses",
+        "split-brain/two-two-",
+        "split-brain/one-way-refuses",
+    ),
     # The letters of CAP: consistency, availability, partition tolerance.
     "一致性 强一致性 可用性 高可用性 分区容错性 consistence consistency partition-tolerance": ("cap/",),
     # Network partition, network failure.
@@ -63,6 +80,8 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     "分布式事务": _TRANSACTIONS,
     # Two-phase commit, transaction manager, resource manager, coordinator.
     "两阶段提交 二阶段提交 事务管理器 本地资源管理器 协调者 调度者": ("two-phase-commit/", "transfers/claim"),
+    # Contention, lock contention, hot spot.
+    "争用 锁竞争 热点 lock-contention hot-spot hot-key": ("transfers/claim",),
     # Database.
     "数据库": ("two-phase-commit/postgresql-", "postgresql/", "mariadb/", "galera/"),
     # Trade, placing an order, order.

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 
@@ -67,11 +68,6 @@ def test_overview_fits_one_page():
     assert max(map(len, lines)) <= TERMINAL_WIDTH
 
 
-def test_overview_shows_patterns_in_their_group():
-    group_line = next(line for line in run_list().stdout.splitlines() if "two-phase-commit," in line)
-    assert group_line.split()[0] == "transactions"
-
-
 @pytest.mark.parametrize("kind", ["experiments", "patterns", "workloads", "faults", "checks", "metrics"])
 def test_piped_lines_are_not_truncated(kind):
     rows = list_entries(kind)
@@ -118,7 +114,13 @@ def test_pattern_lists_its_triggers():
     [
         ("XA", "two-phase-commit/manager-crash"),
         ("CAP", "cap/multi-paxos"),
-        ("BASE", "base/together"),
+        ("BASE", "orders/partition"),
+        ("Paxos", "paxos/roles-apart"),
+        ("split brain", "split-brain/two-three-both-serve"),
+        ("split brain", "split-brain/two-three-refuses"),
+        ("leader and workers", "leader-workers/none"),
+        ("message transaction", "message-transaction/producer-crash"),
+        ("contention", "transfers/claim"),
         ("TCC", "tcc/manager-crash"),
         ("local message table", "outbox/sender-crash"),
         ("hot standby", "leader-workers/hot-automatic"),
@@ -126,8 +128,10 @@ def test_pattern_lists_its_triggers():
     ],
 )
 def test_a_textbook_term_leads_to_its_experiment(term, experiment):
-    assert any(term in line and experiment in line for line in run_list().stdout.splitlines())
-    search_results = run_list(*term.lower().split()).stdout
+    search_results, recommended = run_list(*term.lower().split()).stdout.split("Start with:\n")
+    assert set(recommended.splitlines()) <= set(run_list().stdout.splitlines())
+    commands = " ".join(re.findall(r"chaosctl ([^\\\n]+)", recommended))
+    assert experiment in subprocess.check_output(["bash", "-c", f"echo {commands}"], text=True).split()
     assert experiment in search_results
     assert "raft-election/" not in search_results
 
