@@ -60,6 +60,7 @@ def compare_with(before: Baseline, experiment: Experiment, file: str, workers: i
     experiment.code.activate()
     edits = list(_edits(saved_plan, make_plan(experiment, seed=0)))
     comparison = BaselineComparison(experiment=experiment.name, file=file, worse=0, changes=[], edits=edits)
+    comparison.is_closed_loop = experiment.is_closed_loop
     if not all(edit.is_comparable for edit in edits):
         return replace(comparison, why_unknown="The baseline was measured under other conditions.")
 

@@ -92,7 +92,7 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
     unit = metrics[threshold.metric].unit
     judged.is_lower_bound = measured.is_lower_bound
     if judged.is_lower_bound and not _is_conclusive(threshold, judged.value):
-        judged.why = f"At least {judged.value:g} {unit}: the run shows only a lower bound."
+        judged.why = f"At least {_amount(judged.value, unit)}: the run shows only a lower bound."
         return judged
     judged.result, why = _compare(threshold, judged.value, unit)
     judged.why = f">= {why}" if judged.is_lower_bound else why
@@ -141,9 +141,16 @@ def _is_conclusive(threshold: Threshold, lower_bound: float) -> bool:
 
 def _compare(threshold: Threshold, value: float, unit: str) -> tuple[Verdict, str]:
     """Return the verdict on a value, and its reason. The comparisons are negated so that NaN fails."""
-    measured = f"{value:g} {unit}".strip()
+    measured = _amount(value, unit)
     if threshold.min is not None and not value >= threshold.min:
-        return Verdict.FAIL, f"{measured} is below {threshold.min:g}"
+        return Verdict.FAIL, f"{measured} is below {_amount(threshold.min, unit)}"
     if threshold.max is not None and not value <= threshold.max:
-        return Verdict.FAIL, f"{measured} is above {threshold.max:g}"
+        return Verdict.FAIL, f"{measured} is above {_amount(threshold.max, unit)}"
     return Verdict.PASS, f"{measured} meets the threshold"
+
+
+def _amount(value: float, unit: str) -> str:
+    """Return "81.81 %" or "0.1235 s". A share is rounded down, so that 99.999 % never appears as 100 %."""
+    if unit == "share":
+        return f"{round(value * 10_000, 6) // 1 / 100:g} %"
+    return f"{value:{'.4g' if abs(value) < 1000 else '.0f'}} {unit}".strip()

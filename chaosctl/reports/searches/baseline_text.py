@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit
 from chaosctl.reports.commands import run_command
-from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
+from chaosctl.reports.formatting import CLOSED_LOOP_NOTE, PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
 
@@ -102,6 +102,8 @@ def caveats_of(comparison: BaselineComparison) -> list[str]:
         notes.append(f"{len(others)} more {plural(len(others), 'key')} changed: --json shows all.")
     if comparison.worse and comparison.why_unknown:
         notes.append(printable(comparison.why_unknown))
+    if comparison.is_closed_loop and any(change.what == "availability" for change in comparison.changes):
+        notes.append(CLOSED_LOOP_NOTE)
 
     tolerated = [change for change in comparison.changes if not change.is_worse and change.what != "verdict"]
     gaps = {

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.files.search_documents import (
     LabelPart,
 )
 from chaosctl.experiment.values import parse_duration
-from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
+from chaosctl.reports.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
 from chaosctl.reports.searches import CLIENT_METRICS
 from chaosctl.support.text import plural, printable
 
@@ -136,16 +136,18 @@ def _sentence(contrast: Contrast, seeds: int) -> str:
 
     phase = "" if metric["phase"] == "all" else PHASE_LABELS[metric["phase"]]
     scope = join_nonempty(", ", phase, *(SLICE_LABELS.get(part, part) for part in metric["slice"]))
-    numbers = f"{_value_text(higher.value, unit, seeds)} against {_value_text(lower.value, unit, seeds)}"
+    numbers = f"{_value_text(higher, metric, seeds)} against {_value_text(lower, metric, seeds)}"
     numbers = numbers.replace(" 1/s", "", 1).replace("1/s", "per second")
     claim = join_nonempty(" ", _side_text(higher), "has", relation, _side_text(lower), scope, f"({numbers}).")
     return f"With {_label_text(setting)}, {claim}" if setting else claim
 
 
-def _value_text(value: ColumnValue, unit: str, seeds: int) -> str:
+def _value_text(side: Side, metric: ComparedMetric, seeds: int) -> str:
+    value = side.value
+    whole = f" {OF_CLIENT_TIME}" if metric["metric"] == "availability" and side.column["is_closed_loop"] else ""
     bound = "at least " if value["at_least"] else ""
     coverage = f" in {value['seeds']} of {seeds} seeds" if value["seeds"] < seeds else ""
-    return bound + format_compared(value["median"], unit) + coverage
+    return bound + format_compared(value["median"], metric["unit"]) + whole + coverage
 
 
 def _side_text(side: Side) -> str:

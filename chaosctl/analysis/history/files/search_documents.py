@@ -192,6 +192,8 @@ class ColumnSummary(TypedDict):
     set: list[str]
     """The overrides that make this variant, as for `--set`."""
     expected: str
+    is_closed_loop: bool
+    """Whether availability is a share of the clients' time, because the workload has no rate."""
     deadline: float
     """The timeout of an operation."""
     exit_code: int
@@ -375,6 +377,7 @@ class BaselineComparison(msgspec.Struct, kw_only=True):
     overrides: list[str] = []
     """The values of `--set`."""
     edits: list[BaselineEdit] = []
+    is_closed_loop: bool = False
     why_unknown: str = ""
     """Why the runs, or some of their metrics, could not be compared."""
 
