@@ -2,7 +2,7 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
-SEEDS := 10000
+SEEDS := 2000
 # Test workers. Many tests wait for processes, so more workers than cores pay off. tests/conftest.py sets the order.
 AT_ONCE := 5
 # The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
@@ -54,8 +54,11 @@ docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs
 baselines: $(VENV)/.developer  ## Saves every committed baseline again. Read the diff before you commit it.
 	$(BIN)/chaosctl report --save-baseline $(patsubst %.baseline.json,%.toml,$(shell git ls-files '*.baseline.json'))
 
-soak: $(VENV)/.developer  ## 10,000 seeds of each pattern under random faults. Resumes after an interrupt.
-	$(BIN)/chaosctl sweep --swarm --seeds $(SEEDS) $(wildcard tests/soak/*.toml)
+soak: $(VENV)/.developer  ## 2,000 seeds of each pattern under random faults. Resumes after an interrupt.
+	status=0; for each in $$($(BIN)/python -c 'from chaosctl.patterns import PATTERNS; print(*PATTERNS)'); do \
+		file=tests/soak/$$each.toml; [ -e $$file ] || file=tests/soak/any.toml; \
+		$(BIN)/chaosctl sweep --swarm --seeds $(SEEDS) --set system.pattern=$$each $$file || status=1; \
+	done; exit $$status
 
 versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate the same bytes as this one.
 	for each in $(PYTHONS); do $$each -m venv $(VENV)/$$each && $(VENV)/$$each/bin/pip install -q -e '.[dev]' || exit 1; done

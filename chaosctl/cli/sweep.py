@@ -25,6 +25,7 @@ from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobRunner, core_count
 from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_seed
+from chaosctl.search.swarm import with_choices
 from chaosctl.search.sweep import SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
 from chaosctl.support.errors import ExitCode
@@ -44,7 +45,7 @@ def sweep(
         str | None, typer.Option("--time", metavar="TIME", help="Stop after this time, for example 60s.")
     ] = None,
     until_fail: Annotated[bool, typer.Option("--until-fail", help="Stop at the first failure.")] = False,
-    swarm: Annotated[bool, typer.Option("--swarm", help="Apply a random subset of the faults with each seed.")] = False,
+    swarm: Annotated[bool, typer.Option("--swarm", help="Draw other faults, load and options for each seed.")] = False,
     check_determinism: Annotated[
         bool, typer.Option("--check-determinism", help="Run each seed twice and compare all random choices.")
     ] = False,
@@ -60,8 +61,9 @@ def sweep(
 
     chaosctl simulates built-in patterns on all cores. It runs real systems and your own nodes one at a time. If no seed
     fails, it shows an upper bound on the failure rate. To resume interrupted simulations, run the same command again.
-    The exit code is 4 if a seed may have found a bug, if more than 5 % of the seeds are unknown, or if a rare event of
-    the pattern never happened with --swarm.
+    The exit code is 4 if a seed may have found a bug, or if more than 5 % of the seeds are unknown (--swarm: 40 %).
+
+    With --swarm, it searches a pattern for bugs with faults of its own, and names the steps that never occurred.
 
     Example: chaosctl sweep raft-election/leader-crash --seeds 2000
     """
@@ -141,6 +143,8 @@ def _sweep_experiment(
 
 def _check_determinism(experiment: Experiment, options: SweepOptions, workers: int, *, as_json: bool) -> ExitCode:
     """Run each seed twice, and print the seeds whose runs differ."""
+    if options.swarm:
+        experiment = with_choices(experiment)
     seed_count = 0
     differences = []
     for _, difference in run_twice(seed_jobs(experiment, options), workers):

@@ -620,6 +620,8 @@ class WorkloadTable(TableWithOptions):
     """chaosctl adds no client beyond this number. Then operations wait for a client, which counts as latency."""
     burst: int = Field(1, ge=1, le=10_000)
     """Number of operations that start at the same time, on different nodes. The `rate` stays the same."""
+    partition_writes: int = Field(0, ge=0, le=100)
+    """When a partition starts, the node that loses most links gets up to this many further writes."""
     given_timeout: Duration | None = Field(None, alias="timeout")
     """An operation without an answer by then is indeterminate and counts against availability. Default: 1 s, and more
     on a slow network. With a `scenario`: 5 s."""
@@ -876,13 +878,13 @@ class Experiment(Table):
     """The whole file."""
 
     name: str
-    """Results go to `results/NAME/`."""
+    """Results go to `results/NAME/`. Default for a pattern: its name."""
     description: str = ""
     """What happens, and what to look at. Reports show the first paragraph."""
     highlight: list[str] = []
     """Metrics that reports show first, after availability and those with a threshold."""
     duration: Duration
-    """How long faults and workload run. Then all faults end. Default for a service: about 30 s."""
+    """How long faults and workload run. Then all faults end. Default: 3 s for a pattern, about 30 s for a service."""
     stepwise: bool = False
     """A service must recover from each fault before the next one starts. The wait does not count for `at` and
     `duration`. Default for a service without `faults`: true."""

@@ -97,6 +97,11 @@ class Timeouts:
         return {name: option.value_s for name, option in self._options.items()}
 
     @property
+    def timeouts_s(self) -> list[float]:
+        """The lengths of the options that are a `Timeout`."""
+        return [each.value_s for each in self._options.values() if each.is_timeout and not self._means_never(each)]
+
+    @property
     def node_options(self) -> dict[str, Any]:
         """The options that nodes get: those of the file, and the defaults that have grown."""
         grown_defaults = {name: option.default_s for name, option in self._options.items() if option.has_grown}

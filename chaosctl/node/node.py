@@ -60,6 +60,8 @@ class Node:
         self._dropped_early_count = 0  # Lines that did not fit there.
         self._dispatcher: Dispatcher | None = None  # Exists from `init` until the node ends.
         self._has_ended = False
+        self.passes: dict[str, int] = {}
+        """How often the node has passed each point."""
 
     async def run(self) -> None:
         """Run the node until cancelled. Unhandled exceptions of roles propagate from here."""
@@ -91,6 +93,7 @@ class Node:
     async def _start(self, init: Init) -> None:
         """Create and start the roles that this node hosts, then answer `init`."""
         node = self._create_incarnation(init)
+        self.passes = node.points.passes
         classes = {name: self._role_classes[name] for name, nodes in node.placement.items() if node.node_id in nodes}
         calls = {name: RoleCalls(node, name, is_replicated=classes[name].is_replicated) for name in classes}
         roles = {name: role_class(calls[name]) for name, role_class in classes.items()}

@@ -13,7 +13,7 @@ it may declare backends, which then store the data of a role.
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, get_args
 
 import msgspec
 
@@ -47,6 +47,30 @@ BrokerKind = Literal["embedded", "redis"]
 
 BrokerSync = Literal["default", "everysec", "always"]
 """When Redis has messages on disk: at its next snapshot, with an fsync per second, or before each acknowledgement."""
+
+Tolerated = Literal[
+    "crash-minority",  # At most a minority of the nodes is down or still recovering.
+    "crash-all",  # Any nodes crash, also all at once. They keep what they have synced.
+    "partition",
+    "loss",
+    "delay",  # Messages between nodes are late, and overtake each other.
+    "duplicate",
+    "duplicate-request",  # A client's request arrives twice.
+    "pause",
+    "stall",
+    "slow-disk",
+    "clock-drift",
+    "clock-jump",
+]
+"""A kind of fault that a pattern may claim to tolerate."""
+
+ASYNCHRONY: tuple[Tolerated, ...] = ("partition", "loss", "delay", "duplicate", "pause", "stall", "slow-disk")
+"""The asynchronous model: any step may take any time, and the network is unreliable."""
+
+DEFAULT_TOLERATED: tuple[Tolerated, ...] = ("crash-minority", *ASYNCHRONY)
+
+CRASH_RECOVERY: tuple[Tolerated, ...] = ("crash-all", "duplicate-request", *ASYNCHRONY)
+"""What most built-in patterns tolerate."""
 
 
 class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
@@ -127,8 +151,14 @@ class Pattern:
     """Broken variants: name to a role class that has one step wrong (see Role.violates)."""
     states: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The allowed state changes of a transaction or message: for each event, those that may follow on that node."""
-    sometimes: tuple[str, ...] = ()
-    """Events that only some runs produce. The long tests must see each of them, or they have missed a code path."""
+    tolerates: tuple[Tolerated, ...] = DEFAULT_TOLERATED
+    """The faults under which it claims to pass its checks. `sweep --swarm` brings no others."""
+    swarm: Mapping[str, Sequence[Any]] = field(default_factory=dict)
+    """Values that `sweep --swarm` tries for keys that the file leaves open: `{"system.options.batch": [1, 200]}`."""
+
+    def __post_init__(self) -> None:
+        if unknown := [name for name in self.tolerates if name not in get_args(Tolerated)]:
+            raise ValueError(f'tolerates: unknown fault "{unknown[0]}". Valid: {", ".join(get_args(Tolerated))}.')
 
     def servers(self, options: Mapping[str, object], placement: Mapping[str, Sequence[str]]) -> dict[str, Backend]:
         """Return which nodes have a database server of which kind."""

@@ -66,7 +66,8 @@ class PointTracker:
         self._report = report
         self._crash = crash
         self._passes_before_restart = dict(host.recall_points())  # By point.
-        self._passes_since_restart: dict[str, int] = {}
+        self.passes: dict[str, int] = {}
+        """By point, since the node has started."""
         self._armed_by_name: dict[str, list[ArmedPoint]] = {}
         self._wildcards: list[_Wildcard] = []
         self._watched_passes = 0  # Of armed points. While a wildcard is armed, that is every point.
@@ -85,14 +86,14 @@ class PointTracker:
             return
         self._passes_before_restart[armed.name] = max(armed.seen, self._passes_before_restart.get(armed.name, 0))
         self._armed_by_name.setdefault(armed.name, []).append(armed)
-        passes = self._passes_since_restart.get(armed.name, 0)
+        passes = self.passes.get(armed.name, 0)
         if passes:  # `reach` saves a count only while its point is armed, so the host does not know of these yet.
             self._host.record_point(armed.name, self._passes_before_restart[armed.name] + passes)
 
     async def reach(self, name: str) -> None:
         """Count a pass. Yields to other tasks only if a stall or a crash is due."""
-        count = self._passes_since_restart.get(name, 0) + 1
-        self._passes_since_restart[name] = count
+        count = self.passes.get(name, 0) + 1
+        self.passes[name] = count
         if not self._wildcards and name not in self._armed_by_name:
             return  # Nobody watches this point.
 

@@ -5,6 +5,7 @@ Messages flow in a circle, from clients through the router to nodes and back. Th
 cannot be constructor arguments, so `_connect` sets them last.
 """
 
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from chaosctl.analysis.history.files.recorder import Recorder
@@ -57,6 +58,8 @@ def assemble(
     def record_fault(row: FaultRow) -> None:
         journal.fault(row)
         deployment.saw_fault(row)
+        if row.cuts and experiment.workload.partition_writes:  # The partition is applied after this row.
+            parts.clock.call_at(row.time, partial(parts.clients.saw_partition, row.cuts, parts.members.leaders()))
 
     control = SystemControl(parts.placement, plan.seed, journal, parts.members, parts.backends, parts.router)
     # The driver of a stepwise run adds the faults one at a time.

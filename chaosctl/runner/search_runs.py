@@ -5,10 +5,13 @@ run ends. Its verdict is unknown (see `verdict/liveness.py`). The seed determine
 repeat the same run with more time at its end.
 """
 
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
+from chaosctl.analysis.checks import load_check
+from chaosctl.analysis.checks.needs import MessageLog
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.recorder import Recorder
@@ -20,6 +23,7 @@ from chaosctl.runner.hosting import host_simulation_in_memory
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult, RunStatus, make_recording
 from chaosctl.runner.run import conduct, run_in_simulation
+from chaosctl.support.user_code import is_user_file
 
 MAX_EXTENSIONS = 3
 """How often a suspected run is extended. A system that is still recovering may need more than one extension."""
@@ -30,14 +34,37 @@ def simulate_to_verdict(plan: Plan, results: Path | None) -> RunResult:
 
     The metrics are those of the first run, so that they compare with other seeds.
     """
-    first_run = run_in_simulation(plan, results)
+    return _until_decided(plan, lambda plan: run_in_simulation(plan, results))
+
+
+def simulate_drawn(plan: Plan) -> RunResult:
+    """Like `simulate_to_verdict`, for a seed of a swarm. It has no metrics: each seed is another experiment."""
+
+    def simulate(plan: Plan) -> RunResult:
+        # `progress` looks for ignored requests only if the pattern promises an answer to each.
+        wanted = checks_need_messages(plan) or plan.subject.always_answers
+        recording, verdict = judge_in_simulation(plan, messages_wanted=wanted, is_drawn=True)
+        return RunResult(None, plan, recording, RunMetrics(), verdict, interrupted=False)
+
+    return _until_decided(plan, simulate)
+
+
+def _until_decided(plan: Plan, simulate: Callable[[Plan], RunResult]) -> RunResult:
+    first_run = simulate(plan)
     last_run = first_run
     for _ in range(MAX_EXTENSIONS):
         longer_plan = extend_plan(last_run.plan, last_run.verdict)
         if longer_plan is None:
             break
-        last_run = run_in_simulation(longer_plan, results)
+        last_run = simulate(longer_plan)
     return msgspec.structs.replace(last_run, metrics=first_run.metrics)
+
+
+def checks_need_messages(plan: Plan) -> bool:
+    """Return whether a check reads the message log. One of the user may do so without saying it."""
+    names = plan.subject.check_names
+    needs = [need for name in names for need in load_check(name).needs]
+    return any(map(is_user_file, names)) or any(isinstance(need, MessageLog) for need in needs)
 
 
 def extend_plan(plan: Plan, verdict: VerdictDocument) -> Plan | None:
@@ -51,17 +78,21 @@ def extend_plan(plan: Plan, verdict: VerdictDocument) -> Plan | None:
 
 
 def judge_in_simulation(
-    plan: Plan, *, messages_wanted: bool, report_points: bool = False
+    plan: Plan, *, messages_wanted: bool, report_points: bool = False, is_drawn: bool = False
 ) -> tuple[Recording, VerdictDocument]:
-    """Simulate a plan once, in memory. To save time, skip the metrics unless a threshold needs them.
+    """Simulate a plan once, in memory. To save time, skip the metrics unless a threshold needs them."""
+    recording = record_in_memory(plan, messages_wanted=messages_wanted, report_points=report_points)
+    expect = plan.experiment.expect
+    metrics = measure_all(recording, plan.experiment.own_metrics) if expect.thresholds else RunMetrics()
+    return recording, judge(recording, expect, plan.subject.check_names, metrics, is_drawn=is_drawn)
+
+
+def record_in_memory(plan: Plan, *, messages_wanted: bool, report_points: bool = False) -> Recording:
+    """Simulate a plan once.
 
     With `report_points`, nodes emit `point_reached` at every place in their code where a fault could crash them.
     """
     recorder = Recorder.in_memory(messages_wanted=messages_wanted)
     status = RunStatus()
     host_simulation_in_memory(conduct, plan, recorder, status, report_points=report_points)
-
-    recording = make_recording(plan, recorder, status, is_simulated=True)
-    expect = plan.experiment.expect
-    metrics = measure_all(recording, plan.experiment.own_metrics) if expect.thresholds else RunMetrics()
-    return recording, judge(recording, expect, plan.subject.check_names, metrics)
+    return make_recording(plan, recorder, status, is_simulated=True)

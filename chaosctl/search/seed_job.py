@@ -10,8 +10,8 @@ Sweeps, baselines and comparisons are made of such jobs. There are three ways to
 import re
 import time
 from collections import Counter
-from collections.abc import Generator, Iterable, Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Generator, Iterable, Iterator
+from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 from sys import intern
@@ -20,16 +20,15 @@ from typing import Self
 import msgspec
 
 from chaosctl.analysis.history.files.measurements import MeasuredValue, MetricKey, RunMetrics
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import FaultRow
-from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
+from chaosctl.node.messages import RUNNER
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
-from chaosctl.runner.search_runs import simulate_to_verdict
+from chaosctl.runner.search_runs import simulate_drawn, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.runner.subjects.subject import Subject
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.swarm import draw_experiment
 from chaosctl.support.errors import RunError
@@ -47,7 +46,7 @@ class SeedJob:
     """Text is cheaper to send than the model, and a worker parses it only once."""
     seed: int
     swarm: bool = False
-    """Whether the seed draws its own subset and strength of the faults: see `swarm.py`."""
+    """Whether the seed draws its own faults, and values from `[swarm]`: see `swarm/`."""
 
 
 class SeedResult(msgspec.Struct, kw_only=True):
@@ -68,12 +67,11 @@ class SeedResult(msgspec.Struct, kw_only=True):
     """Values by metric and phase, with keys such as "availability/faults"."""
     lower_bounds: tuple[str, ...] = ()
     """The keys of `metrics` whose true value may be higher, such as the length of an outage that never ended."""
-    rare_events: dict[str, int] = msgspec.field(default_factory=dict, name="sometimes")
-    """How often each event happened that the pattern expects in at least some seeds, such as a refused ballot."""
-    effective_faults: int = msgspec.field(default=0, name="hit")
-    """The number of fault occurrences that had an effect."""
-    dropped_messages: int = msgspec.field(default=0, name="lost")
-    new_leaders: int = msgspec.field(default=0, name="leaders")
+    faults: dict[str, int] = {}
+    """By kind, the number of occurrences that had an effect."""
+    leader_changes: int = 0
+    missed: dict[str, list[str]] = {}
+    """In a swarm, those of `Subject.steps` that did not occur."""
     simulated_s: float = 0.0
     wall_s: float = 0.0
     folder: str = msgspec.field(default="", name="run")
@@ -109,11 +107,9 @@ def run_seed(job: SeedJob) -> SeedResult:
     """Simulate a job in memory. A run error gives RUN_ERROR_VERDICT."""
     started = time.perf_counter()
     try:
-        run = simulate_to_verdict(plan_of(job), None)
+        run = simulate_drawn(plan_of(job)) if job.swarm else simulate_to_verdict(plan_of(job), None)
     except RunError as error:
         return SeedResult.of_error(job.seed, error)
-    if job.swarm and run.verdict.verdict == "unknown":
-        run = _ignore_ineffective_faults(run)
     return _summarize_run(job, run, time.perf_counter() - started)
 
 
@@ -167,37 +163,24 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
                 yield intern(str(MetricKey(metric, value.phase, slices))), value  # Every seed repeats these keys.
 
 
-def _ignore_ineffective_faults(run: RunResult) -> RunResult:
-    """Decide the verdict again without the faults that had no effect, provided that at least one had.
-
-    A fault without an effect, such as a loss that met no message, normally makes the verdict unknown. The run has then
-    not tested what its author meant. But a swarm draws its faults at random, so most of its seeds have such a fault.
-    Those seeds are still valid tests of their other faults.
-    """
-    recording, plan = run.recording, run.plan
-    effective = {row.name for row in _effective_occurrences(recording)}
-    if not effective:
-        return run
-    recording = replace(recording, faults=[row for row in recording.faults if row.name in effective])
-    verdict = judge(recording, plan.experiment.expect, plan.subject.check_names, run.metrics)
-    return msgspec.structs.replace(run, recording=recording, verdict=verdict)
-
-
-def _effective_occurrences(recording: Recording) -> list[FaultRow]:
-    """Return the last row of each occurrence of a fault that affected a node or a message."""
-    return [row for row in recording.faults if row.phase == "healed" and row.touched]
-
-
 def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
     recording = run.recording
-    event_counts = Counter(event.event for event in recording.events)
-    leader_event = recording.info.leader_event
+    event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
+    result = SeedResult.of_run(job.seed, run)
+    if job.swarm and result.verdict == "unknown" and not result.is_suspected:
+        result.why = result.why.partition(". ")[0]  # The rest is advice on a file that the user has not written.
     return msgspec.structs.replace(
-        SeedResult.of_run(job.seed, run),
-        rare_events={name: event_counts[name] for name in run.plan.subject.rare_events},
-        effective_faults=len(_effective_occurrences(recording)),
-        dropped_messages=sum(1 for row in recording.messages() if row.status == "dropped"),
-        new_leaders=event_counts[leader_event] if leader_event else 0,
+        result,
+        faults=dict(Counter(row.kind for row in recording.faults if row.phase == "healed" and row.touched)),
+        leader_changes=max(0, event_counts[recording.info.leader_event or ""] - 1),
+        missed=_missed_steps(run.plan.subject, event_counts) if job.swarm else {},
         simulated_s=recording.info.end_ns / NS_PER_S,
         wall_s=wall_s,
     )
+
+
+def _missed_steps(subject: Subject, events: Collection[str]) -> dict[str, list[str]]:
+    points = {point.partition(":")[0] for point in subject.passed_points()}
+    messages = {point.split(".")[-1] for point in points if point.count(".") == 2}  # Such as "voter.send.vote".
+    seen = {"messages": messages, "events": events, "points": points}
+    return {kind: [name for name in names if name not in seen[kind]] for kind, names in subject.steps().items()}

@@ -12,14 +12,14 @@ nothing. A sweep tolerates a few of those, but never a suspected seed.
 
 import math
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from hashlib import sha256
 from itertools import count
 from pathlib import Path
-from statistics import median
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 
@@ -29,11 +29,13 @@ from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDoc
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.node.pattern import Tolerated
 from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
+from chaosctl.search.swarm import stormed_pattern, with_choices
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import ExitCode, RunError
 from chaosctl.support.text import safe_name
@@ -46,6 +48,9 @@ QUANTILES = {"min": 0.0, "p5": 0.05, "median": 0.5, "p95": 0.95, "max": 1.0}
 
 MAX_UNKNOWN_SHARE = 0.05
 """If a larger share of the seeds is unknown, the sweep is unknown too."""
+
+MAX_UNKNOWN_SHARE_OF_SWARM = 0.4
+"""A storm may leave a check nothing to look at: no write may succeed, or no request may reach a minority."""
 
 MAX_WORKER_CRASHES = 3
 """A sweep is aborted once this many seeds, and at least half of all, have crashed their worker."""
@@ -60,7 +65,7 @@ class SweepOptions:
     seconds: float | None = None
     until_fail: bool = False
     swarm: bool = False
-    """Whether each seed draws its own faults: see `swarm.py`."""
+    """Whether each seed draws its own faults: see `swarm/`."""
 
     def seeds(self) -> Iterable[int]:
         if self.count is None:
@@ -132,9 +137,12 @@ class Sweep:
         return dict(sorted(grouped.items(), key=lambda item: (-len(item[1]), item[0])))
 
     def rate_bound(self) -> float | None:
-        """Return the 95 % upper bound of the failure rate, or None if a seed failed or is suspected."""
+        """Return the 95 % upper bound of the failure rate, or None if a seed failed or is suspected.
+
+        A swarm has none. It would describe chaosctl's random faults, and read like a promise about the protocol.
+        """
         passes = len(self.with_verdict("pass"))
-        if self.has_failed or self.suspected_seeds or passes == 0:
+        if self.options.swarm or self.has_failed or self.suspected_seeds or passes == 0:
             return None
         return failure_rate_bound(passes)
 
@@ -158,23 +166,18 @@ class Sweep:
         reasons = []
         suspected = self.suspected_seeds
         unknown = len(self.with_verdict("unknown"))
+        allowed = MAX_UNKNOWN_SHARE_OF_SWARM if self.options.swarm else MAX_UNKNOWN_SHARE
         if suspected:
             reasons.append(f"{len(suspected):,} of {total:,} seeds may have found a bug, first seed {min(suspected)}")
-        elif unknown > MAX_UNKNOWN_SHARE * total and self.experiment.expect.verdict != "unknown":
-            reasons.append(f"{unknown:,} of {total:,} seeds are unknown, more than the allowed {MAX_UNKNOWN_SHARE:.0%}")
-
-        # A pattern names rare events that some seeds must reach, such as a refused ballot. A swarm draws its faults at
-        # random. If they never cause such an event, the code that handles it has not been tested.
-        if self.options.swarm:
-            for name, counts in self.rare_events().items():
-                if not any(counts):
-                    reasons.append(f'the event "{name}" never happened, but it must happen with some seeds')
+        elif unknown > allowed * total and self.experiment.expect.verdict != "unknown":
+            reasons.append(f"{unknown:,} of {total:,} seeds are unknown, more than the allowed {allowed:.0%}")
         return reasons
 
-    def rare_events(self) -> dict[str, list[int]]:
-        """Return how often each of the pattern's rare events happened, in each seed."""
-        names = dict.fromkeys(name for result in self.results for name in result.rare_events)
-        return {name: [result.rare_events.get(name, 0) for result in self.results] for name in names}
+    def never_occurred(self) -> dict[str, list[str]]:
+        """Return the messages, events and points that no seed of a swarm has reached."""
+        missed = [result.missed for result in self.results if result.missed]
+        first = missed[0] if missed else {}
+        return {kind: [name for name in first[kind] if all(name in each[kind] for each in missed)] for kind in first}
 
     @property
     def exit_code(self) -> ExitCode:
@@ -258,6 +261,8 @@ def sweep(
 
     Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
+    if options.swarm:
+        experiment = with_choices(experiment)
     log = SeedsLog(results_folder, experiment, swarm=options.swarm)
     # The log's digest does not cover a real system. The user may have changed the program since its seeds passed.
     is_simulated = subject_of(experiment).default_runtime == "simulation"
@@ -341,7 +346,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
     return {
         "schema": SCHEMA_VERSION,
         "experiment": state.experiment.name,
-        "system": state.experiment.system.text(),
+        "system": _system_text(state),
         "runtime": subject_of(state.experiment).default_runtime,
         "expected": state.experiment.expect.verdict,
         "as_expected": code == ExitCode.PASSED,
@@ -364,15 +369,10 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "unknown": _groups_by_cause(state.with_verdict("unknown")),
         "broken": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
         "died": {str(seed): why for seed, why in sorted(state.job_failures.items())},
-        "medians": {
-            "hit": _median(result.effective_faults for result in state.results),
-            "lost": _median(result.dropped_messages for result in state.results),
-            "leaders": _median(result.new_leaders for result in state.results),
-        },
-        "sometimes": {
-            name: {"seeds": sum(map(bool, times)), "median": _median(times)}
-            for name, times in state.rare_events().items()
-        },
+        "faults": dict(sum((Counter(result.faults) for result in state.results), Counter[str]()).most_common()),
+        "leader_changes": sum(result.leader_changes for result in state.results),
+        "never_occurred": state.never_occurred(),
+        "not_tolerated": _not_tolerated(state),
         "metrics": _metric_quantiles(state.results),
         "is_closed_loop": state.experiment.is_closed_loop,
         "highlight": [*(one.metric for one in state.experiment.expect.thresholds), *state.experiment.highlight],
@@ -380,6 +380,20 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "seeds_per_s": new_seeds / state.wall_s if state.wall_s else None,
         "simulated_s_per_s": state.simulated_s / state.wall_s if state.wall_s else None,
     }
+
+
+def _system_text(state: Sweep) -> str:
+    """Name the system, without its number of nodes if the seeds choose that."""
+    text = state.experiment.system.text()
+    return text.rpartition(", ")[0] if state.options.swarm and "system.nodes" in state.experiment.swarm else text
+
+
+def _not_tolerated(state: Sweep) -> list[str]:
+    pattern = stormed_pattern(state.experiment) if state.options.swarm else None
+    if pattern is None:
+        return []
+    implied = ["crash-minority"] if "crash-all" in pattern.tolerates else []
+    return [name for name in get_args(Tolerated) if name not in (*pattern.tolerates, *implied)]
 
 
 def _seed_group(group: list[SeedResult]) -> SeedGroup:
@@ -419,8 +433,3 @@ def _quantiles(values: Iterable[float]) -> dict[str, float]:
         rank = math.ceil(share * len(ordered) - 1e-9)  # A rounding error must not push a whole rank up.
         quantiles[name] = ordered[max(0, rank - 1)]
     return quantiles
-
-
-def _median(numbers: Iterable[int]) -> float | None:
-    numbers = list(numbers)
-    return median(numbers) if numbers else None

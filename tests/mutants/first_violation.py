@@ -83,7 +83,6 @@ def _print_summary(kind: str, results: list[HuntResult], limit: SearchLimit) -> 
     blind_s = sum(search.cpu_s for search in blind)
     budget = f"{limit.seeds} seeds and {limit.seconds:g} s each"
     print(f"{len(blind_hits)} of {len(blind)} {kind}s detected blind within {budget}, {blind_s:.0f} s in all")
-    print(f"  {len(results) - len(blind)} {kind}s had no soak")
 
     if blind_hits:
         seeds = statistics.median(search.seeds for search in blind_hits)

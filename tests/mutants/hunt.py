@@ -1,7 +1,7 @@
 """Measures how many runs it takes to detect a broken variant or a mutant.
 
 Both are planted bugs: a *broken variant* ships with its pattern, and a *mutant* is an edit of its source (`mutant.py`).
-A *schedule* is an experiment file, and a *soak* is a pattern's general experiment in tests/soak.
+A *schedule* is an experiment file, and a *soak* is what a swarm of a pattern starts from.
 
 The aimed search runs the schedule that was written for the bug, with up to three seeds, until the expected checks
 fail. The blind search runs the pattern's soak with random faults, seed after seed, until any check fails.
@@ -16,11 +16,13 @@ from functools import cache
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from chaosctl.experiment.load import load
+from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.seed_job import SeedJob, run_seed
+from chaosctl.search.swarm import with_choices
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import SCHEDULES, Mutant, installed, without_broken_variant
 from tests.mutants.table import MUTANTS
@@ -115,6 +117,14 @@ def aimed_schedules(pattern: str) -> list[str]:
     return list(dict.fromkeys(texts))  # Without duplicates, in order.
 
 
+def soak_of(pattern: str, overrides: Iterable[str] = ()) -> Experiment:
+    """Return what a swarm starts from. A pattern has a file of its own only if it needs roles or an operator."""
+    own = SOAKS / f"{pattern}.toml"
+    return load_file(
+        own if own.exists() else SOAKS / "any.toml", catalogue(), [f"system.pattern={pattern}", *overrides]
+    )
+
+
 def planted_bugs() -> list[PlantedBug]:
     """Return every broken variant of every pattern, and every mutant."""
     return [*_variants(), *_mutants()]
@@ -139,11 +149,8 @@ def _aimed_search(bug: PlantedBug) -> SearchResult | None:
     return SearchResult(MAX_AIMED_SEEDS, time.process_time() - start_cpu_s)
 
 
-def _blind_search(bug: PlantedBug, limit: SearchLimit) -> SearchResult | None:
-    soak = SOAKS / f"{bug.pattern}.toml"
-    if not soak.exists():
-        return None
-    text = _normalized(soak.read_text(encoding="utf-8"), bug.overrides)
+def _blind_search(bug: PlantedBug, limit: SearchLimit) -> SearchResult:
+    text = dump(with_choices(soak_of(bug.pattern, bug.overrides)))
 
     start_cpu_s = time.process_time()
     seed = 0

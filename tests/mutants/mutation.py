@@ -32,11 +32,12 @@ from chaosctl.search.explore.schedule_job import ScheduleJob, load_with_duration
 from chaosctl.search.explore.schedules import faults_at
 from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
+from chaosctl.search.swarm import with_choices
 from chaosctl.support.errors import RunError
 from tests.conftest import EXPERIMENTS
 from tests.mutants import judge
 from tests.mutants.equivalent import EQUIVALENT
-from tests.mutants.hunt import SOAKS, aimed_schedules
+from tests.mutants.hunt import aimed_schedules, soak_of
 from tests.mutants.mutant import build_pattern, modules_of, pattern_replaced, source_of
 from tests.mutants.operators import Change, possible_changes
 
@@ -154,7 +155,7 @@ def first_detection(job: MutationJob) -> str | None:
 
 def _detections(pattern: str, job: MutationJob) -> Iterator[str]:
     """Yield what fails, the quickest to try first."""
-    soak = load_file(SOAKS / f"{pattern}.toml", catalogue())
+    soak = with_choices(soak_of(pattern))
     yield from _soak_failures(soak, range(min(FIRST_SEEDS, job.seeds)))
     for name, experiment in _experiments(pattern).items():
         yield from _baseline_regressions(name, experiment)

@@ -3,9 +3,7 @@
 `draw_experiment` keeps some of the faults of an experiment, and varies their times, targets and strengths.
 """
 
-from functools import cache
 from itertools import chain, pairwise
-from pathlib import Path
 
 import pytest
 
@@ -13,14 +11,12 @@ from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_in_simulation
+from chaosctl.search import swarm
 from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
 from chaosctl.search.swarm import draw_experiment
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS
 from tests.conftest import EXPERIMENTS, IS_FULL
-
-SOAK = Path(__file__).parent.parent / "soak"
-
 
 NO_FAULTS = """
 name = "idle"
@@ -47,20 +43,36 @@ restart_after = "100ms"
 EXPERIMENT = NO_FAULTS + INEFFECTIVE_LOSS + LEADER_CRASH
 
 
-@cache
-def load_soak(pattern):
-    """Return the soak experiment of a pattern, which lists many kinds of faults."""
-    return load_file(SOAK / f"{pattern}.toml", catalogue())
+MANY_FAULTS = """
+duration = "1500ms"
+system = { pattern = "raft-election", nodes = 4 }
+faults = [
+    { name = "lossy", kind = "duplicate" },
+    { name = "loss", kind = "loss", from = "all", to = "all", probability = 0.3, at = "600ms", duration = "300ms" },
+    %s
+]
+""" % "".join(
+    f'{{ name = "{kind}{number}", kind = "{kind}", target = "random", at = "600ms", duration = "100ms" }},'
+    for kind in ("crash", "pause")
+    for number in range(10)
+)
 
 
-def draw_schedules(pattern, seeds=50):
-    """Return one list of faults per seed, drawn from the soak experiment of a pattern."""
-    return [draw_experiment(load_soak(pattern), seed).faults for seed in range(seeds)]
+@pytest.fixture(autouse=True)
+def _only_given_faults(monkeypatch):
+    """test_storm.py covers the other seeds."""
+    monkeypatch.setattr(swarm, "P_GIVEN_FAULTS", 1)
 
 
-def draw_faults(pattern, kind):
+def draw_schedules(seeds=50):
+    """Return one list of faults per seed."""
+    experiment = load(MANY_FAULTS, catalogue())
+    return [draw_experiment(experiment, seed).faults for seed in range(seeds)]
+
+
+def draw_faults(kind):
     """Return the faults of one kind from the schedules of all seeds."""
-    faults = chain.from_iterable(draw_schedules(pattern))
+    faults = chain.from_iterable(draw_schedules())
     return [fault for fault in faults if fault.kind == kind]
 
 
@@ -69,21 +81,21 @@ def test_drawn_experiment_round_trips():
     shipped = list(EXPERIMENTS.values())
     if not IS_FULL:
         shipped = shipped[::10]
-    for seed, path in enumerate([*shipped, *SOAK.glob("*.toml")]):
+    for seed, path in enumerate(shipped):
         drawn = draw_experiment(load_file(path, catalogue()), seed)
         assert load(dump(drawn), catalogue()) == drawn, (path, seed)
 
 
 def test_seeds_draw_different_subsets_of_the_faults():
     subsets = set()
-    for faults in draw_schedules("raft-election"):
+    for faults in draw_schedules():
         assert faults
         subsets.add(tuple(fault.name for fault in faults))
     assert len(subsets) > 40
 
 
 def test_seeds_draw_different_times_and_strengths():
-    losses = draw_faults("raft-election", "loss")
+    losses = draw_faults("loss")
     assert len({loss.at for loss in losses}) == len(losses)
     # Between the file's first fault and 80 % of its duration.
     assert all(0.6 <= loss.at.low <= 1.21 for loss in losses)
@@ -95,7 +107,7 @@ def test_seeds_draw_different_times_and_strengths():
 
 
 def test_some_link_faults_are_narrowed():
-    total_losses = [loss for loss in draw_faults("raft-election", "loss") if loss.probability == 1]
+    total_losses = [loss for loss in draw_faults("loss") if loss.probability == 1]
     assert any(loss.message for loss in total_losses)
     for loss in total_losses:
         covers_every_link = loss.source == loss.dest == "all"
@@ -117,7 +129,7 @@ def test_explicit_endpoints_are_kept():
 def test_some_seeds_hit_one_node_with_all_their_faults():
     single_nodes = {"random", "n1", "n2", "n3", "n4"}
     targets_of_all_seeds = set()
-    for faults in draw_schedules("quorum-register", seeds=30):
+    for faults in draw_schedules(seeds=30):
         targets = {fault.target for fault in faults} & single_nodes
         assert len(targets) <= 1
         targets_of_all_seeds |= targets
@@ -126,8 +138,8 @@ def test_some_seeds_hit_one_node_with_all_their_faults():
 
 def test_some_faults_begin_soon_after_another():
     gaps_s = []
-    for faults in draw_schedules("raft-election"):
-        starts_s = sorted(fault.at.low for fault in faults)
+    for faults in draw_schedules():
+        starts_s = sorted(fault.at.low for fault in faults[1:])
         gaps_s += [later - earlier for earlier, later in pairwise(starts_s)]
 
     short_gaps = sum(gap_s < 0.02 for gap_s in gaps_s)
@@ -151,7 +163,7 @@ restart_after = "1s"
 
 
 def test_a_seed_draws_the_same_each_time():
-    assert draw_experiment(load_soak("paxos"), 7) == draw_experiment(load_soak("paxos"), 7)
+    assert draw_experiment(load(MANY_FAULTS, catalogue()), 7) == draw_experiment(load(MANY_FAULTS, catalogue()), 7)
 
 
 CHOICES = """
@@ -212,7 +224,7 @@ def test_unsupported_key_is_refused(line, message):
 
 def test_faults_active_from_the_start_stay():
     for seed in range(20):
-        assert draw_experiment(load_soak("paxos"), seed).faults[0].name == "lossy"
+        assert draw_experiment(load(MANY_FAULTS, catalogue()), seed).faults[0].name == "lossy"
 
 
 def test_dropped_predecessor_gives_a_start_time():
@@ -246,13 +258,13 @@ duration = "100ms"
 @pytest.mark.thorough
 def test_only_swarms_ignore_ineffective_faults():
     assert "had no effect" in run_seed(SeedJob(EXPERIMENT, 1)).why
-    swarm = run_seed(SeedJob(EXPERIMENT, 1, swarm=True))
-    assert (swarm.verdict, swarm.effective_faults) == ("pass", 1)
+    drawn = run_seed(SeedJob(EXPERIMENT, 1, swarm=True))
+    assert (drawn.verdict, drawn.faults) == ("pass", {"crash": 1})
     assert run_seed(SeedJob(NO_FAULTS + INEFFECTIVE_LOSS, 1, swarm=True)).verdict == "unknown"
 
 
 def test_some_crashes_wait_for_a_point():
-    crashes = draw_faults("paxos", "crash")
+    crashes = draw_faults("crash")
     waiting = [crash for crash in crashes if crash.when is not None]
     assert 0.3 < len(waiting) / len(crashes) < 0.7
 

@@ -218,16 +218,14 @@ def test_unknown_seeds_do_not_lower_the_bound(passing_experiment):
     assert sweep_with(passing_experiment, *map(passed, range(1999)), failed(1999, "x")).rate_bound() is None
 
 
-def test_missing_rare_event_is_unknown(passing_experiment):
-    results = [passed(seed, rare_events={"refused": 0, "learned": seed}) for seed in range(9)]
-    assert sweep_with(passing_experiment, *results, swarm=True).unknown_reasons() == [
-        'the event "refused" never happened, but it must happen with some seeds'
-    ]
-    assert sweep_with(passing_experiment, *results).unknown_reasons() == []
+def test_event_that_no_seed_reached_is_named_and_is_no_reason_for_unknown(passing_experiment):
+    results = [passed(0, missed={"events": ["learned", "refused"]}), passed(1, missed={"events": ["refused"]})]
+    state = sweep_with(passing_experiment, *results, swarm=True)
+    assert (state.never_occurred(), state.unknown_reasons()) == ({"events": ["refused"]}, [])
 
 
 def test_document_has_metric_quantiles(passing_experiment):
-    values = [passed(seed, metrics={"availability/all": seed / 100}, effective_faults=seed) for seed in range(1, 101)]
+    values = [passed(seed, metrics={"availability/all": seed / 100}, faults={"crash": seed}) for seed in range(1, 101)]
     document = as_document(sweep_with(passing_experiment, *values), {})
     assert document["metrics"]["availability/all"] == {
         "unit": "share",
@@ -238,7 +236,7 @@ def test_document_has_metric_quantiles(passing_experiment):
         "p95": 0.95,
         "max": 1.0,
     }
-    assert document["medians"]["hit"] == 50.5
+    assert document["faults"] == {"crash": 5050}
 
 
 def test_unknown_seeds_are_grouped_by_cause(passing_experiment):

@@ -77,17 +77,20 @@ class CoverageGap(NamedTuple):
         return self.text if self.cause == BUSY_MACHINE else ""
 
 
-def coverage_gaps(recording: Recording) -> list[CoverageGap]:
+def coverage_gaps(recording: Recording, *, is_drawn: bool = False) -> list[CoverageGap]:
     """Return why this run proves nothing; empty if it may prove something.
 
     The verdict shows the first gap, so causes come before their consequences.
+
+    A run whose faults a swarm has drawn (`is_drawn`) has no author who meant each of them, and measures nothing against
+    the time before them. It is enough that one fault had an effect, and that the system served.
     """
     node_gaps = _gaps("node-problem", _describe_node_problems(recording))
-    untested_gaps = [
-        *_gaps("nothing-finished", _why_nothing_finished(recording)),
-        *_gaps_of_ineffective_faults(recording),
-        *_gaps("unsteady", why_not_steady(recording)),
-    ]
+    untested_gaps = _gaps("nothing-finished", _why_nothing_finished(recording))
+    if is_drawn:
+        untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
+    else:
+        untested_gaps += [*_gaps_of_ineffective_faults(recording), *_gaps("unsteady", why_not_steady(recording))]
     if not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
         untested_gaps = _gaps("never-succeeded", _why_never_succeeded(recording))
         untested_gaps += _gaps("idle-during-faults", _why_no_request_met_a_fault(recording))
@@ -129,6 +132,13 @@ def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
 
 
 # Faults that tested nothing.
+
+
+def _why_seed_was_idle(recording: Recording) -> Iterator[str]:
+    if not any(row.touched for row in recording.faults):
+        yield "No fault of this seed had an effect."
+    if not any(row.type == "ok" for row in recording.operations):
+        yield "No operation succeeded with this seed."
 
 
 def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:

@@ -24,9 +24,11 @@ from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 from chaosctl.support.user_code import is_user_file
 
+DEFAULT_DURATION = "3s"
+
 
 class PatternScope(Scope):
-    """`system.pattern`. A pattern declares its own defaults, so the file gets none."""
+    """`system.pattern`. A pattern declares most of its own defaults."""
 
     own_keys = (("system", "broken"), ("system", "roles"), ("system", "options"))
     target_keywords = (*GENERIC_TARGETS, *LEADER_TARGETS, FOLLOWER)
@@ -47,10 +49,12 @@ class PatternScope(Scope):
 
     @classmethod
     def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-        """Report and remove a count of a role, such as `proposers = 2`, in whichever table of `[system]` it stands."""
+        """Add a name and a duration. Report and remove a count of a role, such as `proposers = 2`, in `[system]`."""
         pattern, system = cls.select(data, catalogue).pattern, data.get("system")
         if pattern is None or not isinstance(system, dict):
             return
+        data.setdefault("name", pattern.name)
+        data.setdefault("duration", DEFAULT_DURATION)
         annotations = get_type_hints(pattern.options)
         for path in (("system",), ("system", "options"), ("system", "roles")):
             table: Any = system.get(path[-1]) if path[1:] else system
@@ -125,7 +129,9 @@ class PatternScope(Scope):
         system_options = self.pattern.options(**self.experiment.system.options)
         workload_struct = self.selection.option_structs["workload"]
         for name in workload_struct.inherited_from_pattern:
-            available = getattr(system_options, name)
+            available = getattr(system_options, name, None)
+            if available is None:
+                continue
             requested = self.experiment.workload.options.get(name)
             if requested is not None and requested > available:
                 problem = f"must be at most {available}, as system.options.{name} says."

@@ -30,7 +30,7 @@ from msgspec.structs import replace
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Interval, Options, Pattern, Timeout
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Options, Pattern, Timeout
 from chaosctl.node.role import Role
 
 # Messages: what customers ask, what the parts tell each other, and what audits ask.
@@ -646,7 +646,8 @@ ORDERS = Pattern(
     roles=AlwaysAnswering({"storefront": Storefront, "stock": Stock, "till": Till}),
     workloads=("shop",),
     checks=("orders-kept", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
-    sometimes=("asked_again", "found_empty"),
+    tolerates=CRASH_RECOVERY,
+    swarm={"system.options.units": [8, 30], "system.options.expiry": ["150ms", "300ms"]},
     work_fields=("number", "order"),
     options=OrdersOptions,
     settle=1.0,

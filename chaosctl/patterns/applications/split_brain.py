@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Pause, Variants, majority
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Pause, Variants, majority
 from chaosctl.node.requests import on_behalf_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.elections.bully import BullyOptions, Member
@@ -515,6 +515,7 @@ SPLIT_BRAIN = Pattern(
     election_messages=("election", "answer", "coordinator"),
     grace=1.0,
     broken=Variants("chaosctl.patterns.applications.split_brain_broken:BROKEN"),
-    sometimes=("took_over",),  # Entries are discarded only if both sides serve.
+    tolerates=(*CRASH_RECOVERY, "clock-drift", "clock-jump"),
+    swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.tie_breaker": ["", "n1"]},
     quorum=majority,
 )

@@ -23,7 +23,17 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import AlwaysAnswering, Duration, Interval, Pattern, Rate, Timeout, Variants, majority
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    AlwaysAnswering,
+    Duration,
+    Interval,
+    Pattern,
+    Rate,
+    Timeout,
+    Variants,
+    majority,
+)
 from chaosctl.node.role import Role
 from chaosctl.patterns.consensus.paxos import NO_BALLOT, Ballot, FlexibleQuorums, Promised, ProposalAccepted, Proposed
 from chaosctl.patterns.consensus.state_machine import (
@@ -585,7 +595,14 @@ MULTI_PAXOS = Pattern(
     stepped_down_event="stepped_down",
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.multi_paxos_broken:BROKEN"),
-    sometimes=("became_leader", "stepped_down"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.phase_1": [0, 0, 3],
+        "system.options.snapshot": [0, 10],
+        "system.options.lease": ["0s", "60ms", "60ms"],
+        "workload.options.cas": [0.0, 0.3],
+        "system.options.request_timeout": ["400ms", "90ms"],
+    },
     quorum=majority,
     quorum_role="acceptor",
     serving_role="store",

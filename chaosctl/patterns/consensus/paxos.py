@@ -18,7 +18,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Pause, Timeout, Variants, majority
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Pause, Timeout, Variants, majority
 from chaosctl.node.role import Role
 
 MAX_BACKOFF_GROWTH = 20
@@ -509,7 +509,13 @@ PAXOS = Pattern(
     options=PaxosOptions,
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.paxos_broken:BROKEN"),
-    sometimes=("refused", "chosen_seen", "learned"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.phase_1": [0, 4],
+        "system.options.proposers": ["duelling", "distinguished"],
+        "system.options.learners": ["all", "distinguished"],
+        "workload.rate": [40, 150],
+    },
     quorum=majority,
     quorum_role="acceptor",
     serving_role="proposer",

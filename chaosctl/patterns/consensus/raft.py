@@ -21,7 +21,7 @@ import msgspec
 
 from chaosctl.node.event import LOG_ENTRY, Event
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Timeout, Variants, majority
 from chaosctl.patterns.consensus.state_machine import (
     NOOP,
     AskSlot,
@@ -433,7 +433,15 @@ RAFT = Pattern(
     election_messages=("request_pre_vote", "pre_vote", "request_vote", "vote"),
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.raft_broken:RAFT_BROKEN"),
-    sometimes=("became_leader", "stepped_down"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.pre_vote": [True, False],
+        "system.options.check_quorum": [True, False],
+        "system.options.snapshot": [0, 5],
+        "system.options.batch": [200, 1],
+        "workload.options.cas": [0.0, 0.3],
+        "system.options.request_timeout": ["400ms", "90ms"],
+    },
     quorum=majority,
     quorum_role="voter",
     serving_role="store",

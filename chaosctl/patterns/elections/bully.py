@@ -21,7 +21,7 @@ to receive. It then wins every election, but hears no majority, and so serves no
 from typing import Literal
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -342,7 +342,8 @@ BULLY = Pattern(
     election_messages=("election", "answer", "coordinator"),
     grace=1.0,
     broken=Variants("chaosctl.patterns.elections.bully_broken:BROKEN"),
-    sometimes=("became_leader", "stepped_down"),
+    tolerates=(*CRASH_RECOVERY, "clock-drift", "clock-jump"),
+    swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.tie_breaker": ["", "n2"]},
     quorum=majority,
     quorum_role="member",
     serving_role="member",

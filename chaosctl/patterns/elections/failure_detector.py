@@ -10,7 +10,7 @@ detect a crash, the rate and duration of errors. Messages may be lost, late or d
 """
 
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.suspicion import NfdOptions, Suspicion
 
@@ -109,6 +109,7 @@ FAILURE_DETECTOR = Pattern(
     options=NfdOptions,
     grace=1.0,  # Seconds after the last fault within which the system must work again.
     broken=Variants("chaosctl.patterns.elections.failure_detector_broken:BROKEN"),
-    sometimes=("suspected", "trusted"),
+    tolerates=(*CRASH_RECOVERY, "clock-drift", "clock-jump"),
+    swarm={"system.options.detector": ["fixed", "phi-accrual"]},
     serving_role="monitor",
 )

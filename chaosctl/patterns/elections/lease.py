@@ -24,7 +24,7 @@ from typing import NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Placement, Rate, Timeout, majority
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Placement, Rate, Timeout, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, NoFence, Resource
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown, WhoLeads, WhoLeadsOk
@@ -338,7 +338,8 @@ LEASE = Pattern(
     stepped_down_event="stepped_down",
     grace=1.5,  # Seconds after the last fault within which the system must serve again.
     broken={"no-fence": NoFence, "from-receipt": CountsFromReceipt},
-    sometimes=("became_leader", "stepped_down"),
+    tolerates=(*CRASH_RECOVERY, "clock-drift"),
+    swarm={"system.options.duration": ["200ms", "400ms"]},
     quorum=majority,
     quorum_role="grantor",
     serving_role="holder",

@@ -23,7 +23,16 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Interval, Options, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    AlwaysAnswering,
+    Interval,
+    Options,
+    Pattern,
+    Timeout,
+    Variants,
+    majority,
+)
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -532,7 +541,8 @@ RAFT_ELECTION = Pattern(
     election_messages=("request_pre_vote", "pre_vote", "request_vote", "vote"),
     grace=1.0,
     broken=Variants("chaosctl.patterns.consensus.raft_broken:ELECTION_BROKEN"),
-    sometimes=("became_leader", "stepped_down", "vote_split"),
+    tolerates=(*CRASH_RECOVERY, "clock-drift", "clock-jump"),
+    swarm={"system.options.pre_vote": [True, False], "system.options.behind": [[], ["n2"]]},
     quorum=majority,
     quorum_role="voter",
     serving_role="voter",

@@ -20,7 +20,7 @@ ring. A member *leads* once its token is back, and *serves* clients once a major
 """
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -349,7 +349,8 @@ RING = Pattern(
     election_messages=("token",),
     grace=1.5,
     broken=Variants("chaosctl.patterns.elections.ring_broken:BROKEN"),
-    sometimes=("became_leader", "stepped_down"),
+    tolerates=(*CRASH_RECOVERY, "clock-drift", "clock-jump"),
+    swarm={"system.options.detector": ["fixed", "phi-accrual"]},
     quorum=majority,
     quorum_role="ring-member",
     serving_role="ring-member",

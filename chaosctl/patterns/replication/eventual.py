@@ -29,7 +29,7 @@ from msgspec import Meta
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Pause, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Pause, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
@@ -581,6 +581,17 @@ EVENTUAL = Pattern(
     options=EventualOptions,
     settle=1.0,  # Seconds without requests, in which the replicas converge before clients read for the last time.
     broken=Variants("chaosctl.patterns.replication.eventual_broken:BROKEN"),
-    sometimes=("stored", "handed_back"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.conflict": ["last-writer-wins", "siblings"],
+        "system.options.stamps": ["lamport", "wall"],
+        "system.options.n": [0, 3],
+        "system.options.r": [1, 2],
+        "system.options.w": [1, 2],
+        "system.options.ask": ["all", "quorum"],
+        "system.options.read_repair": [True, False],
+        "system.options.handoff": [True, False],
+        "workload.kind": ["key-value", "set", "counter"],
+    },
     serving_role="replica",
 )

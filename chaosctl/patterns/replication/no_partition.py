@@ -54,5 +54,6 @@ NO_PARTITION = Pattern(
     leader_event="became_leader",
     stepped_down_event="stepped_down",
     broken={"answers-first": AnswersFirst, "keeps-old-copy": KeepsOldCopy},
-    sometimes=("went_alone",),
+    tolerates=("crash-all", "duplicate", "duplicate-request"),  # Even a slow disk can look like a crash.
+    swarm={"system.options.suspect": ["150ms", "300ms"], "system.options.detector": ["fixed", "phi-accrual"]},
 )

@@ -27,7 +27,7 @@ from typing import Any, Literal, NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Duration, Interval, Pattern, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Duration, Interval, Pattern, Timeout, Variants
 from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
@@ -446,5 +446,6 @@ PRIMARY_BACKUP = Pattern(
     leader_event="became_leader",
     stepped_down_event="stepped_down",
     broken=Variants("chaosctl.patterns.replication.primary_backup_broken:BROKEN"),
-    sometimes=("stepped_down",),  # Others need an operator.
+    tolerates=CRASH_RECOVERY,
+    swarm={"system.options.detector": ["fixed", "phi-accrual"]},
 )

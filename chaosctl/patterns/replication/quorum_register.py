@@ -29,7 +29,7 @@ from msgspec import Meta
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Timeout, Variants, majority
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
@@ -297,7 +297,7 @@ QUORUM_REGISTER = Pattern(
     roles=AlwaysAnswering({"replica": Replica}),
     workloads=("key-value",),
     checks=("linearizable",),
-    sometimes=("copies_differ",),
+    tolerates=CRASH_RECOVERY,
     options=RegisterOptions,
     broken=Variants("chaosctl.patterns.replication.quorum_register_broken:BROKEN"),
     quorum=majority,

@@ -9,7 +9,7 @@ from typing import Any
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Timeout
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Timeout
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
@@ -117,7 +117,8 @@ SINGLE = Pattern(
     roles=AlwaysAnswering({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable",),
-    sometimes=("came_back",),
+    tolerates=CRASH_RECOVERY,
+    swarm={"workload.options.cas": [0.0, 0.2]},
     options=SingleOptions,
     broken={"answers-first": AnswersFirst, "forgets-reads": ReadsUnsynced},
 )

@@ -26,7 +26,16 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, BrokerKind, BrokerSync, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    AlwaysAnswering,
+    BrokerKind,
+    BrokerSync,
+    Pattern,
+    Placement,
+    Timeout,
+    Variants,
+)
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import (
@@ -538,7 +547,13 @@ MESSAGE_TRANSACTION = Pattern(
         "dead_lettered": ("message_stored", "dead_lettered", "message_done"),
         "message_done": (),
     },
-    sometimes=("committed", "aborted", "checked", "message_done"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.accounts": [6],
+        "system.options.balance": [30],
+        "system.options.check_after": ["50ms", "150ms"],
+        "system.options.half_timeout": ["30ms", "100ms", "400ms"],
+    },
     database_role="resource-manager",
     broker_role="broker",
     serving_role="resource-manager",

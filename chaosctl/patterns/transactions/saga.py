@@ -23,7 +23,7 @@ from enum import StrEnum
 import msgspec
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions import accounts
@@ -368,7 +368,15 @@ SAGA = Pattern(
         "committed back": (),
         "empty_rollback": (),
     },
-    sometimes=("committed", "empty_rollback"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.accounts": [6],
+        "system.options.items": [5],
+        "system.options.customers": [40],
+        "system.options.balance": [30],
+        "workload.kind": ["bank", "order"],
+        "system.options.limit": [0, 45],
+    },
     database_role="resource-manager",
     serving_role="orchestrator",
 )

@@ -35,7 +35,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions import accounts
@@ -415,7 +415,14 @@ TCC = Pattern(
         "aborted": (),
         "empty_rollback": (),
     },
-    sometimes=("committed", "aborted", "empty_rollback"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.accounts": [6],
+        "system.options.items": [5],
+        "system.options.customers": [40],
+        "system.options.balance": [30],
+        "workload.kind": ["bank", "order"],
+    },
     database_role="resource-manager",
     serving_role="transaction-manager",
 )

@@ -30,7 +30,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.patterns.transactions import accounts
@@ -547,7 +547,15 @@ TWO_PHASE_COMMIT = Pattern(
         "aborted": ("prepared", "aborted"),
         "committed": (),
     },
-    sometimes=("asked", "voted_no", "committed", "aborted"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.accounts": [12],
+        "system.options.items": [5],
+        "system.options.customers": [40],
+        "system.options.balance": [30],
+        "workload.kind": ["bank", "order"],
+        "workload.options.guaranteed": [0.0, 0.3],
+    },
     database_role="resource-manager",
     serving_role="transaction-manager",
 )

@@ -16,7 +16,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, Timeout
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Timeout
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 
@@ -260,5 +260,6 @@ TXN_STORE = Pattern(
         "fractured": Fractured,
         "stale-copy": StaleCopy,
     },
-    sometimes=("came_back", "fetched_twice"),  # Rare events: long tests must see each, or have missed a path.
+    tolerates=CRASH_RECOVERY,
+    swarm={"workload.kind": ["txn-list-append", "txn-rw-register"]},
 )

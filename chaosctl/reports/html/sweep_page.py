@@ -4,8 +4,7 @@ It is rendered from the sweep's JSON document. From the top, it has:
 
 - the failures, grouped by the checks that failed, each with a link to the page of one such run;
 - the seeds without a verdict, because their run ended in an error or its result was unknown;
-- how far each metric spreads over the seeds;
-- the rare events that the protocol should sometimes show, with the number of seeds that had each.
+- how far each metric spreads over the seeds.
 """
 
 from collections.abc import Iterator, Mapping
@@ -13,11 +12,9 @@ from collections.abc import Iterator, Mapping
 from chaosctl.analysis.history.files.search_documents import SweepDocument
 from chaosctl.reports.html.search_page import (
     WORST_RUN_NOTE,
-    BarChart,
     Header,
     RunLink,
     Table,
-    count_bar,
     render_search_page,
 )
 from chaosctl.reports.searches import sweep_text
@@ -42,7 +39,7 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
     else:
         examples = Table("Single run", heads=(), rows=list(runs.items()), note=WORST_RUN_NOTE)
     tables = [examples, _undecided_table(document), *_metric_tables(document)]
-    return render_search_page("sweep", header, [*tables, _event_chart(document)])
+    return render_search_page("sweep", header, tables)
 
 
 def _failures_table(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table:
@@ -72,9 +69,3 @@ def _metric_tables(document: SweepDocument) -> Iterator[Table]:
         heads, *rows = sweep_text.metric_rows(metrics, keys)
         note = sweep_text.metrics_note(document, keys)
         yield Table(title, heads, rows, note, "numbers", is_folded=keys is other_keys)
-
-
-def _event_chart(document: SweepDocument) -> BarChart:
-    events = document["sometimes"]
-    bars = [count_bar(printable(name), event["seeds"], of=document["seeds"]) for name, event in events.items()]
-    return BarChart("Events: number of seeds in which they happened", bars, is_folded=True)

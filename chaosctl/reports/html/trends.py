@@ -114,7 +114,9 @@ def of_comparison(document: CompareDocument) -> list[Trend]:
             samples.append(Sample(label, median, is_lower_bound, is_disturbed, is_unexpected=column["exit_code"] != 0))
         word, sign = ("lowest", -1) if rows[name]["better"] == "higher" else ("highest", 1)
         worst = max(samples, key=lambda sample: -math.inf if sample.value is None else sign * sample.value)
-        trends.append(Trend(printable(name), rows[name]["unit"], worst, samples, f"{word} median: {worst.label}"))
+        scope = scope_label(name, is_closed_loop=document["columns"][samples.index(worst)]["is_closed_loop"])
+        note = f"{word} median: {worst.label}"
+        trends.append(Trend(printable(name), rows[name]["unit"], worst, samples, note, scope))
     return trends
 
 

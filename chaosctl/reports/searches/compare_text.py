@@ -34,6 +34,7 @@ from chaosctl.analysis.history.files.search_documents import (
 from chaosctl.experiment.model import SIDES
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.formatting import (
+    OF_CLIENT_TIME,
     PHASE_LABELS,
     SLICE_LABELS,
     format_compared,
@@ -175,6 +176,8 @@ def legend(document: CompareDocument, table: Sequence[Row], last_sentence: str) 
         notes.append("[n]: only n seeds have a value.")
     if any(cell.is_lower_bound for cell in cells):
         notes.append(">=: a lower bound.")
+    if any(column["is_closed_loop"] for column in document["columns"]):
+        notes.append(f"Without a rate, availability is a share {OF_CLIENT_TIME}.")
     return join_nonempty(" ", *notes, last_sentence)
 
 

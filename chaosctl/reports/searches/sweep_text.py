@@ -1,8 +1,9 @@
 """Render the result of `chaosctl sweep`, which runs one experiment with many seeds.
 
     ✓ PASS  raft-election-leader-crash  (as expected)
-      0 of 3 seeds failed. The failure rate is below 63 % (95 % confidence).
-      Median run: 1 fault, 147 lost messages, 2 new leaders
+      0 of 3 seeds failed. With these faults, fewer than 63 % of all seeds fail (95 % confidence).
+      Faults that had an effect: crash 3
+      Changes of leader: 3
 
     metrics           min       p5   median      p95      max
     availability  87.55 %  87.55 %  87.86 %  88.23 %  88.23 %
@@ -27,7 +28,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.reports.formatting import CLOSED_LOOP_NOTE, format_metric
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.symbols import Symbols
-from chaosctl.support.text import align_table, plural, printable, shell_argument
+from chaosctl.support.text import align_table, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
 
@@ -49,7 +50,11 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
     return "\n".join(
         [
             str(headline(document, symbols)),
-            *(f"  {line}" for line in [*summary(document), tested_line(document), *coverage(document)]),
+            *(f"  {line}" for line in [*summary(document), tested_line(document)]),
+            *(
+                fill(line, width, initial_indent="  ", subsequent_indent="    ", break_on_hyphens=False)
+                for line in coverage(document)
+            ),
             *_failure_lines(document, width),
             *_reason_lines("seeds that could not be run", document["broken"], width),
             *_worker_crashes(document["died"], width),
@@ -93,7 +98,8 @@ def summary(document: SweepDocument) -> Iterator[str]:
         low, high = map(_format_rate, document["rate_between"])
         yield f"{failures} The failure rate is between {low} and {high} (95 % confidence)."
     elif document["rate_below"] is not None:
-        yield f"{failures} The failure rate is below {_format_rate(document['rate_below'])} (95 % confidence)."
+        bound = _format_rate(document["rate_below"])
+        yield f"{failures} With these faults, fewer than {bound} of all seeds fail (95 % confidence)."
     else:
         yield failures
 
@@ -118,25 +124,27 @@ def tested_line(document: SweepDocument) -> str:
 
 
 def coverage(document: SweepDocument) -> Iterator[str]:
-    """Describe what the seeds exercised: their swarm choices, the median run, and events that never happened."""
+    """Describe what the seeds exercised: their swarm choices, their faults, and the steps that never occurred."""
     if document["choices"] and document["swarm"]:
-        choices = (f"{key} = {' or '.join(map(toml_text, values))}" for key, values in document["choices"].items())
-        yield f"Each seed chose: {printable('; '.join(choices))}"
+        choices = (
+            f"{key} = {' or '.join(dict.fromkeys(map(toml_text, values)))}"
+            for key, values in document["choices"].items()
+        )
+        yield f"Each seed chose: {'; '.join(map(printable, choices))}"
     elif document["choices"]:
         yield "The table [swarm] of the file had no effect. It needs --swarm."
 
-    medians = document["medians"]
-    if medians["hit"] is None:  # No seed finished.
+    if not document["seeds"]:
         return
-    # "hit" counts the faults that had an effect.
-    nouns = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
-    counts = [f"{median:g} {plural(median, noun)}" for field, noun in nouns.items() if (median := medians[field])]
-    yield f"Median run: {', '.join(counts) or 'no fault'}"
-
-    # A protocol names rare events that should happen in some seeds. If one never did, the sweep has not tested it.
-    missing_events = [printable(name) for name, event in document["sometimes"].items() if not event["seeds"]]
-    if missing_events and document["swarm"]:
-        yield f"Never happened: {', '.join(missing_events)}"
+    faults = ", ".join(f"{printable(kind)} {count:,}" for kind, count in document["faults"].items())
+    yield f"Faults that had an effect: {faults or 'none'}"
+    if document["leader_changes"]:
+        yield f"Changes of leader: {document['leader_changes']:,}"
+    for kind, names in document["never_occurred"].items():
+        if names:
+            yield f"{printable(kind.capitalize())} that never occurred: {', '.join(map(printable, names))}"
+    if untried := document["not_tolerated"]:
+        yield printable(f"Not added, because Pattern.tolerates does not name them: {', '.join(untried)}")
 
 
 def seed_list(group: SeedGroup) -> str:

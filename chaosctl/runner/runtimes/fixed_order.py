@@ -65,7 +65,8 @@ def _simplify_instruments() -> None:
 
 def _run_with_seed(main: Callable[[], Awaitable[T]], clock: trio.abc.Clock | None, seed: int) -> T:
     previous_shuffle = _thread_random.shuffle
-    _thread_random.shuffle = Random(seed).shuffle
+    shuffle = Random(seed).shuffle
+    _thread_random.shuffle = lambda batch: len(batch) > 1 and shuffle(batch)  # Most batches have one task.
     try:
         return trio.run(main, clock=clock)
     finally:

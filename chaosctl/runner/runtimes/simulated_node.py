@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import traceback
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from random import Random
 from typing import Any, Protocol
 
@@ -135,8 +135,8 @@ class SimulatedHost:
     def now_ns(self) -> int:
         return self.clock.now_ns
 
-    async def sleep(self, seconds: float) -> None:
-        await self.sleep_until(self.clock.now_ns + to_ns(seconds))
+    def sleep(self, seconds: float) -> Coroutine[Any, Any, None]:
+        return self.sleep_until(self.clock.now_ns + to_ns(seconds))
 
     async def sleep_until(self, time_ns: int) -> None:
         """Sleep until `time_ns`, or until the end of a pause that includes it."""

@@ -91,7 +91,7 @@ class VirtualClock(trio.abc.Clock):
         """Schedule an event. A time in the past means now."""
         self._event_count += 1
         order = rank * RANK_STRIDE + self._event_count
-        heappush(self._heap, (max(time_ns, self.now_ns), order, event))
+        heappush(self._heap, (time_ns if time_ns > self.now_ns else self.now_ns, order, event))  # `max` is slower.
         if len(self._heap) > MAX_PENDING_EVENTS:
             self._end_for_backlog()
 

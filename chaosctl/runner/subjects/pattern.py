@@ -1,5 +1,6 @@
 """A pattern as the subject. It declares its times, checks and roles, so chaosctl has to assume none of them."""
 
+from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -61,15 +62,15 @@ class PatternSubject(Subject):
         self.pattern = pattern = load_pattern(self._name)
         super().__init__(experiment, pattern)
         self.placement, self.serving_nodes = place_pattern(system, pattern)
-        self._always_answers = isinstance(pattern.roles, AlwaysAnswering)
-        self.deployment_class = AlwaysAnsweringDeployment if self._always_answers else PatternDeployment
+        self.always_answers = isinstance(pattern.roles, AlwaysAnswering)
+        self.deployment_class = AlwaysAnsweringDeployment if self.always_answers else PatternDeployment
 
         self.extra_recovery_s = self.timeouts.extra_recovery_s(pattern.grace)
         self._recovery_s = pattern.grace + self.extra_recovery_s
         self.default_workload = next(iter(pattern.workloads), "")
         self.default_grace_s = self._recovery_s or Subject.default_grace_s
         self.default_recovery_timeout_s = RECOVERY_MARGIN * self._recovery_s
-        self.rare_events = pattern.sometimes
+        self._simulated_nodes: list[Node] = []
 
         self.databases = pattern.servers(system.options, self.placement)
         """The kind of real database server of each node that has one."""
@@ -82,7 +83,8 @@ class PatternSubject(Subject):
 
     def inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
         options = self.pattern.options(**self.experiment.system.options)
-        return {name: getattr(options, name) for name in workload_class.Options.inherited_from_pattern}
+        names = workload_class.Options.inherited_from_pattern
+        return {name: getattr(options, name) for name in names if hasattr(options, name)}
 
     def default_settle_s(self, workload: Workload) -> float:
         """Return how long the pattern needs to finish its background work; 0 if it has none."""
@@ -104,6 +106,14 @@ class PatternSubject(Subject):
         return [
             name for name in vocabulary.message_types(tuple(self.pattern.roles.values())) if name not in client_types
         ]
+
+    def steps(self) -> dict[str, list[str]]:
+        roles = self.pattern.role_classes(self.experiment.system.broken)
+        return {
+            "messages": self.message_types(),
+            "events": list(vocabulary.event_names(tuple(roles.values()))),
+            "points": [f"{name}.{point}" for name, role in roles.items() for point in vocabulary.disk_points(role)],
+        }
 
     # What it needs from the machine.
 
@@ -132,7 +142,14 @@ class PatternSubject(Subject):
         )
 
     def simulate_node(self, launch: Launch, host: "SimulatedHost") -> Node:
-        return Node(host, self.pattern, launch.settings)
+        self._simulated_nodes.append(Node(host, self.pattern, launch.settings))
+        return self._simulated_nodes[-1]
+
+    def passed_points(self) -> Counter[str]:
+        passes: Counter[str] = Counter()
+        for node in self._simulated_nodes:
+            passes.update(node.passes)
+        return passes
 
     def check_machine(self) -> None:
         not_run = f"{self.experiment.name}: unknown, not run"
@@ -185,6 +202,6 @@ class PatternSubject(Subject):
             settle_needed_ns=to_ns(self.default_settle_s(workload)),
             recovery=self._recovery_s,
             knows_timeouts=True,
-            always_answers=self._always_answers,
+            always_answers=self.always_answers,
             sees_disks=not self.databases,
         )

@@ -4,6 +4,7 @@ A `Subject` is what is known before a run, and its `Deployment` acts during one.
 defaults suit a program of which chaosctl knows nothing, so a kind of subject overrides only what it knows better.
 """
 
+from collections import Counter
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -40,11 +41,10 @@ class Subject:
     extra_recovery_s = 0.0
     """How much longer the recovery may take because of a slow network, slow disks or long timeouts in the file."""
 
-    rare_events: tuple[str, ...] = ()
-    """Events that some run of a sweep should show, or else it has missed a path of the code."""
-
     default_runtime: RuntimeName = "processes"
     """Where it runs if the user does not choose, as in sweeps and shrinking."""
+    always_answers = False
+    """See `AlwaysAnswering`."""
     has_points = False
     """Whether its code has named points, at which a fault can wait."""
     can_run_slower = False
@@ -93,6 +93,14 @@ class Subject:
     def with_own_checks(self, names: list[str]) -> list[str]:
         """Return the checks that a file names, with those that need no mention. One that expects nothing gets none."""
         return [*names, "answers", "progress"] if names or self.experiment.expect.thresholds else []
+
+    def steps(self) -> dict[str, list[str]]:
+        """Return the "messages", "events" and "points" that its code has. A swarm names those that never occurred."""
+        return {}
+
+    def passed_points(self) -> Counter[str]:
+        """Return how often the nodes of its simulation have passed each point."""
+        return Counter()
 
     def message_types(self) -> list[str]:
         """Return the types of the messages between its nodes, as far as they are known before a run."""

@@ -156,6 +156,14 @@ class Clients:
             self.pending_probes += 1
         self._submit(DueOperation(invocation, self._clock.now_ns()), node if node in self._nodes else self._nodes[0])
 
+    def saw_partition(self, cuts: list[list[str]], leaders: list[str]) -> None:
+        """Send the `partition_writes`. Of the nodes that lose most links, a leader gets them."""
+        if not self._is_load_running:
+            return
+        node = max(self._nodes, key=lambda node: (sum(node in cut for cut in cuts), node in leaders))
+        for write in self._workload.last_writes(self._random.randint(0, self._settings.partition_writes), self._random):
+            self.send_probe(write, node)
+
     def send_final_reads(self, reads: list[Invocation]) -> None:
         """Send final reads once, one after another on each client of the experiment file."""
         self.final_reads.start_round(reads)

@@ -134,6 +134,9 @@ class Workload:
     sign of an outage, and a refused final read is not sent again.
     """
 
+    swarm: ClassVar[dict[str, list[Any]]] = {}
+    """Values that `sweep --swarm` tries for its options, as in `Pattern.swarm`."""
+
     def __post_init__(self) -> None:
         """Set up the state of a subclass."""
 

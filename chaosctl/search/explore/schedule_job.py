@@ -7,14 +7,12 @@ import time
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
-from chaosctl.analysis.checks import load_check
-from chaosctl.analysis.checks.needs import MessageLog
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
-from chaosctl.runner.search_runs import MAX_EXTENSIONS, extend_plan, judge_in_simulation
+from chaosctl.runner.search_runs import MAX_EXTENSIONS, checks_need_messages, extend_plan, judge_in_simulation
 from chaosctl.search.explore.schedules import (
     FaultDurations,
     ReachedSite,
@@ -78,8 +76,7 @@ def _simulate(job: ScheduleJob) -> ScheduleResult:
     faulty = with_schedule(experiment, job.schedule, durations)
     plan = make_plan(faulty, job.seed)
     needs_sites = job.max_occurrences > 0
-    needs = [need for name in plan.subject.check_names for need in load_check(name).needs]
-    needs_messages = needs_sites or any(isinstance(need, MessageLog) for need in needs)
+    needs_messages = needs_sites or checks_need_messages(plan)
 
     first_recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_sites)
     # A run may end before the system could recover. Only a longer run shows whether it would have.

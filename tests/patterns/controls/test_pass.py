@@ -2,8 +2,10 @@
 
 import pytest
 
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.search.seed_job import SeedJob, run_seed
-from tests.mutants.hunt import SOAKS, aimed_schedules
+from chaosctl.search.swarm import with_choices
+from tests.mutants.hunt import aimed_schedules, soak_of
 from tests.mutants.mutant import failure_names, installed
 from tests.patterns.controls.table import CONTROLS
 
@@ -24,7 +26,7 @@ def test_control_passes_every_schedule_that_is_aimed_at_its_pattern(control, sim
 @pytest.mark.conformance
 @every_control
 def test_control_passes_a_soak(control):
-    text = (SOAKS / f"{control.pattern}.toml").read_text(encoding="utf-8")
+    text = dump(with_choices(soak_of(control.pattern)))
     with installed(control):
         results = [run_seed(SeedJob(text, seed, swarm=True)) for seed in SEEDS]
     assert {result.verdict for result in results} <= {"pass", "unknown"}, [result.why for result in results]

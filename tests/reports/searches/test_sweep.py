@@ -31,8 +31,10 @@ ALL_PASSED = {
     "broken": [],
     "died": {},
     "is_closed_loop": False,
-    "medians": {"hit": 3, "lost": 17.5, "leaders": 2},
-    "sometimes": {"refused": {"seeds": 1990, "median": 2}},
+    "faults": {"crash": 6000},
+    "leader_changes": 4000,
+    "never_occurred": {},
+    "not_tolerated": [],
     "metrics": {},
     "wall_s": 10.0,
     "seeds_per_s": 200.0,
@@ -49,7 +51,7 @@ def render_with(**changes):
 def test_pass_shows_the_failure_rate_bound():
     assert render_with().splitlines()[:2] == [
         "+ PASS  split  (as expected)",
-        "  0 of 2,000 seeds failed. The failure rate is below 0.15 % (95 % confidence).",
+        "  0 of 2,000 seeds failed. With these faults, fewer than 0.15 % of all seeds fail (95 % confidence).",
     ]
 
 
@@ -96,7 +98,7 @@ def test_system_and_median_run_are_shown():
     assert lines[2] == (
         "  Tested: raft (broken variant forgets), 3 nodes, simulation, seeds from 0, 200.0 seeds per second"
     )
-    assert lines[3] == "  Median run: 3 faults, 17.5 lost messages, 2 new leaders"
+    assert lines[3:5] == ["  Faults that had an effect: crash 6,000", "  Changes of leader: 4,000"]
 
 
 def test_node_output_is_escaped():

@@ -38,13 +38,6 @@ class FailureGroup(SeedGroup):
     run: str
 
 
-class RareEventCount(TypedDict):
-    """How many seeds had a rare event, and how often the median seed had it."""
-
-    seeds: int
-    median: float | None
-
-
 class SweepDocument(TypedDict):
     """The output of `sweep --json`."""
 
@@ -77,9 +70,13 @@ class SweepDocument(TypedDict):
     """Seeds that got no verdict, because an error ended their run."""
     died: dict[str, str]
     """For each seed that crashed its worker, how the worker ended."""
-    medians: dict[str, float | None]
-    sometimes: dict[str, RareEventCount]
-    """By name, the rare events that should happen in some seeds. If one never does, the sweep has not tested it."""
+    faults: dict[str, int]
+    """By kind, how many occurrences had an effect in all seeds together."""
+    leader_changes: int
+    never_occurred: dict[str, list[str]]
+    """The "messages", "events" and "points" of a pattern that no seed of a swarm has reached."""
+    not_tolerated: list[str]
+    """The faults that a swarm did not bring, because the pattern does not claim to tolerate them."""
     metrics: dict[str, dict[str, Any]]
     """For each metric, its `unit`, the number of `seeds`, and the quantiles. `at_least` names lower bounds."""
     is_closed_loop: bool

@@ -49,6 +49,9 @@ class _SeenNumbers:
 
     def mark_seen(self, number: int) -> bool:
         """Remember a number, and return whether it is new."""
+        if number == self._next_number:
+            self._next_number += 1
+            return True
         if number < self._next_number:
             was_missing = number in self._missing
             self._missing.pop(number, None)

@@ -17,7 +17,7 @@ The leader and its standbys all have the role *supervisor*. The three roles are 
 arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py shows the way of a task.
 """
 
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Placement, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Variants
 from chaosctl.patterns.applications.leader_workers.arbiter import Arbiter
 from chaosctl.patterns.applications.leader_workers.protocol import LeaderWorkersOptions
 from chaosctl.patterns.applications.leader_workers.supervisor import Supervisor
@@ -51,6 +51,12 @@ LEADER_WORKERS = Pattern(
     stepped_down_event="stepped_down",
     settle=1.0,  # Seconds without requests, in which tasks can finish before clients read for the last time.
     broken=Variants("chaosctl.patterns.applications.leader_workers.broken:BROKEN"),
-    sometimes=("promoted",),
+    tolerates=(*CRASH_RECOVERY, "clock-drift", "clock-jump"),
+    swarm={
+        "system.options.standby": ["hot", "cold"],
+        "system.options.detector": ["fixed", "phi-accrual"],
+        "system.options.batch": [1, 4],
+        "system.options.assign_cost": ["0s", "2ms"],
+    },
     serving_role="arbiter",
 )

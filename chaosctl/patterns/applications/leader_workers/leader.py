@@ -132,9 +132,9 @@ class LeaderTerm:
 
         for entry in latest.values():
             local = self.table.entries.get(entry.task)
-            # A result in the checkpoint already counts, and stays. An open task takes the worker's state, unless that
-            # belongs to an older assignment. With equal fences, the worker may have finished it since the checkpoint.
-            if local is None or (not local.is_done and entry.fence >= local.fence):
+            # A result in the checkpoint already counts, and stays. An open task takes the worker's state, even that of
+            # an older assignment: if the newer one never arrived, a leader in between may have counted the older run.
+            if local is None or not local.is_done:
                 self.role.emit(Recovered(epoch=self.epoch, task=entry.task, run=entry.run))
                 self.table.save(entry)
         self.table.mark_complete(is_complete=True)
@@ -304,6 +304,7 @@ class LeaderTerm:
             if remote.is_done and (local is None or not local.is_done):
                 await self.finish(remote)
             elif local is None:
+                self.table.save(remote)  # The standby is about to replace its copy, and the queue is only in memory.
                 await self.hand_out(remote.task)
         if self.is_over:  # The standby must keep its table: this one may lack some of its entries.
             raise RpcError(ErrorCode.ABORT, "another epoch")

@@ -17,7 +17,7 @@ the end, whatever happens. Reconciliation finds and repairs what a disk or a per
 Start with resource_manager.py, which has the three transactions and the relay.
 """
 
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
 from chaosctl.patterns.transactions.outbox.protocol import OutboxOptions
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
@@ -50,5 +50,13 @@ OUTBOX = Pattern(
         "refused": (),
         "committed back": (),
     },
-    sometimes=("committed", "message_done", "parked", "reconciled"),
+    tolerates=CRASH_RECOVERY,
+    swarm={
+        "system.options.accounts": [6],
+        "system.options.items": [5],
+        "system.options.customers": [40],
+        "system.options.balance": [30],
+        "workload.kind": ["bank", "order"],
+        "system.options.limit": [0, 45],
+    },
 )

@@ -1,6 +1,5 @@
-"""Swarm testing: each seed draws its own faults from those of an experiment, and a value of each key in `[swarm]`.
+"""Varies the faults that an experiment has, for one seed of a swarm.
 
-Groce et al., "Swarm Testing" (ISSTA 2012): runs that leave some features out find bugs that runs with all of them hide.
 Most bugs need few faults, but these must fit together. So the draws are biased:
 
 - A seed keeps only a few of the faults.
@@ -13,59 +12,17 @@ The faults are drawn from one random stream. If you add, remove or reorder a dra
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from functools import lru_cache
 from random import Random
 
-from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, When, means_clients
-from chaosctl.experiment.toml.dump import dump
-from chaosctl.experiment.values import Range, toml_text
+from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, LinkFault
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.points import EVERY_POINT
-from chaosctl.node.seeds import random_stream
-from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects import subject_of
-from chaosctl.support.errors import BadInput
 
 FieldChanges = dict[str, object]
 """New values for the fields of a fault, by field name."""
-
-
-def draw_experiment(experiment: Experiment, seed: int) -> Experiment:
-    """Return the experiment with this seed's faults. Thresholds are dropped: they describe the original faults."""
-    if experiment.swarm:
-        experiment = _with_drawn_values(experiment, seed)
-    faults = list(_draw_faults(experiment, random_stream(seed, "swarm")))
-    expect = experiment.expect.model_copy(update={"thresholds": []})
-    # A stepwise run waits for recovery after each fault. That would undo the close timing that we have just drawn.
-    return experiment.model_copy(update={"faults": faults, "expect": expect, "stepwise": False})
-
-
-def _with_drawn_values(experiment: Experiment, seed: int) -> Experiment:
-    """Return the experiment with one value for each key that [swarm] lists.
-
-    Each listed value is valid alone, but two of them may contradict each other. Then we apply the choices one by one,
-    and skip each that makes the experiment invalid. The key of a skipped choice keeps the value from the file.
-    """
-    random = random_stream(seed, "swarm-keys")
-    choices = [f"{key}={toml_text(random.choice(values))}" for key, values in experiment.swarm.items()]
-    text = dump(experiment.model_copy(update={"swarm": {}}))
-    with suppress(BadInput):
-        return _load(text, tuple(choices))
-
-    compatible: tuple[str, ...] = ()
-    for choice in choices:
-        with suppress(BadInput):
-            _load(text, (*compatible, choice))
-            compatible = (*compatible, choice)
-    return _load(text, compatible)
-
-
-@lru_cache(maxsize=64)  # Many seeds draw the same choices.
-def _load(text: str, choices: tuple[str, ...]) -> Experiment:
-    return load(text, catalogue(), overrides=choices)
 
 
 # All faults with a random target may hit the same node.
@@ -75,7 +32,7 @@ P_SAME_NODE = 0.5
 P_NARROW = 0.5
 
 
-def _draw_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]:
+def vary_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]:
     """Yield some of the experiment's faults, each with a new strength, target and start."""
     faults = _choose_faults(experiment.faults, random)
     chosen_names = {fault.name or fault.kind for fault in faults}
@@ -90,7 +47,7 @@ def _draw_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]
 
         if fault.target == "random":
             changes["target"] = target
-        if isinstance(fault, LinkFault) and not _is_active_from_start(fault) and random.random() < P_NARROW:
+        if isinstance(fault, LinkFault) and not is_active_from_start(fault) and random.random() < P_NARROW:
             changes |= _draw_scope(fault, target, message_names, random)
 
         # A fault may wait for the end of another one (`after`). If this seed has dropped that one, the fault would
@@ -105,7 +62,7 @@ def _draw_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]
         yield fault.model_copy(update=changes)
 
 
-def _is_active_from_start(fault: FaultTable) -> bool:
+def is_active_from_start(fault: FaultTable) -> bool:
     return fault.at is None and fault.after is None and fault.when is None
 
 
@@ -123,7 +80,7 @@ P_KEEP_OPERATOR = 0.75
 def _choose_faults(faults: Sequence[FaultTable], random: Random) -> list[FaultTable]:
     """Return the faults that a seed keeps, in the order of the file. At least one optional fault stays."""
     p_keep_fault = random.choice(KEEP_PROBABILITIES)
-    optional = [fault for fault in faults if not _is_active_from_start(fault)]
+    optional = [fault for fault in faults if not is_active_from_start(fault)]
     chosen = []
     for fault in optional:
         p_keep = P_KEEP_OPERATOR if isinstance(fault, Operator) else p_keep_fault
@@ -131,7 +88,7 @@ def _choose_faults(faults: Sequence[FaultTable], random: Random) -> list[FaultTa
             chosen.append(fault)
     if optional and not chosen:
         chosen.append(random.choice(optional))
-    return [fault for fault in faults if _is_active_from_start(fault) or fault in chosen]
+    return [fault for fault in faults if is_active_from_start(fault) or fault in chosen]
 
 
 # When they start.

@@ -1,0 +1,140 @@
+"""Swarm testing: each seed draws an experiment of its own, with other faults, load and options.
+
+Groce et al., "Swarm Testing" (ISSTA 2012): runs that leave some features out find bugs that runs with all of them hide.
+
+1. A seed picks one value of each key in `[swarm]`. For a pattern, `with_choices` adds those that the file omits.
+2. It draws faults that the pattern claims to tolerate (storm.py), at the pace that a first run has shown (pilot.py).
+   Or it varies the faults of the file (given_faults.py). A real system, or a file with a script, gets only those.
+
+The result is an ordinary experiment, which `run --simulate`, `replay` and `shrink` take.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+from chaosctl.experiment.load import load
+from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment, Table
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.experiment.values import toml_text
+from chaosctl.node.pattern import Pattern
+from chaosctl.node.seeds import random_stream
+from chaosctl.patterns import load_pattern
+from chaosctl.runner.catalogue import catalogue, load_workload
+from chaosctl.runner.subjects import subject_of
+from chaosctl.search.swarm.given_faults import vary_faults
+from chaosctl.search.swarm.pilot import pilot_of
+from chaosctl.search.swarm.storm import Storm
+from chaosctl.support.errors import BadInput
+
+P_GIVEN_FAULTS = 0.25
+"""The share of seeds that vary the faults of the file, if it has any."""
+
+CHOICES: dict[str, Sequence[Any]] = {
+    "system.nodes": [3, 3, 3, 4, 5, 5],
+    "network.latency": [{"distribution": "exponential", "mean": "2ms"}],
+    "disk.sync": ["2ms", "10ms"],
+    "workload.rate": [5, 5, 10, 40],
+    "workload.timeout": ["400ms", "1s"],
+    "workload.partition_writes": [0, 2, 6],
+}
+"""For every pattern. A low rate is cheap, and leaves replicas as different as a fault has made them."""
+
+
+def draw_experiment(experiment: Experiment, seed: int) -> Experiment:
+    """Return this seed's experiment, from one that is `with_choices`. Thresholds describe other faults, and go."""
+    random = random_stream(seed, "swarm")
+    text = dump(experiment.model_copy(update={"swarm": {}}))
+    drawn = _with_values(text, [_setting(key, random.choice(values)) for key, values in experiment.swarm.items()])
+    pattern = stormed_pattern(drawn)
+    if pattern is None or (drawn.faults and random.random() < P_GIVEN_FAULTS):
+        drawn = drawn.model_copy(update={"faults": list(vary_faults(drawn, random))})
+    else:
+        drawn = Storm(drawn, pattern, pilot_of(text), random).experiment()
+    expect = drawn.expect.model_copy(update={"thresholds": []})
+    # A stepwise run waits for recovery after each fault. That would undo the close timing that we have just drawn.
+    return drawn.model_copy(update={"expect": expect, "stepwise": False})
+
+
+def stormed_pattern(experiment: Experiment) -> Pattern | None:
+    """Return the pattern for which a swarm brings its own faults, or None if it only varies those of the file."""
+    is_simulated = subject_of(experiment).default_runtime == "simulation"
+    name = experiment.system.pattern
+    return load_pattern(name) if name and is_simulated and not experiment.workload.script else None
+
+
+def with_choices(experiment: Experiment) -> Experiment:
+    """Add to `[swarm]` what chaosctl, the workload and the pattern offer to vary, unless the file sets it.
+
+    Raises BadInput if the pattern offers a key that no file could have.
+    """
+    pattern = stormed_pattern(experiment)
+    if pattern is None:
+        return experiment
+    _check_offers(experiment, pattern)
+    offered = {**CHOICES, **load_workload(subject_of(experiment).workload_kind).swarm, **pattern.swarm}
+    if experiment.workload.timeout > CLIENT_TIMEOUT_S:  # The network is slow.
+        del offered["workload.timeout"]
+    text = dump(experiment.model_copy(update={"swarm": {}}))
+    choices = {}
+    for key, values in offered.items():
+        if not _is_set(experiment, key):
+            choices[key] = [value for value in values if _is_valid(text, _setting(key, value))]
+    valid = {key: values for key, values in choices.items() if values}
+    return experiment.model_copy(update={"swarm": valid | experiment.swarm})
+
+
+def _check_offers(experiment: Experiment, pattern: Pattern) -> None:
+    """Report a key of `Pattern.swarm` of which no value works, even in a file that has only the nodes."""
+    system = experiment.system.model_copy(update={"options": {}})
+    plain = Experiment.model_construct(name=experiment.name, duration=experiment.duration, system=system)
+    text = dump(plain.with_code(experiment.code))
+    for key, values in pattern.swarm.items():
+        if not _is_set(experiment, key) and not any(_is_valid(text, _setting(key, value)) for value in values):
+            raise BadInput(f'{pattern.name}: no value of "{key}" in Pattern.swarm is valid. Try one with --set.')
+
+
+def _is_set(experiment: Experiment, key: str) -> bool:
+    """Return whether the file or `--set` gives a dotted key, even with its default value."""
+    table: object = experiment
+    for part in key.split("."):
+        if isinstance(table, Table):
+            fields = type(table).model_fields
+            table = {fields[name].alias or name: getattr(table, name) for name in table.model_fields_set}
+        if not isinstance(table, dict) or part not in table:
+            return False
+        table = table[part]
+    return True
+
+
+def _with_values(text: str, settings: Sequence[str]) -> Experiment:
+    """Return the experiment with these settings.
+
+    Each is valid alone, but two may contradict each other. Then we apply them one by one, and skip each that makes the
+    experiment invalid. The key of a skipped one keeps the value from the file.
+    """
+    with suppress(BadInput):
+        return _load(text, *settings)
+    compatible: list[str] = []
+    for setting in settings:
+        if _is_valid(text, *compatible, setting):
+            compatible.append(setting)
+    return _load(text, *compatible)
+
+
+def _setting(key: str, value: Any) -> str:
+    return f"{key}={toml_text(value)}"
+
+
+def _is_valid(text: str, *settings: str) -> bool:
+    try:
+        _load(text, *settings)
+    except BadInput:
+        return False
+    return True
+
+
+@lru_cache(maxsize=64)
+def _load(text: str, *settings: str) -> Experiment:
+    return load(text, catalogue(), overrides=settings)

@@ -1,0 +1,77 @@
+"""The *pilot*: one simulation before a swarm, which shows how fast a protocol reacts and which steps it has.
+
+A fault must outlast the protocol's timeouts, but these may be constants in its code. So the pilot isolates the leader,
+and measures how long the others take to replace it.
+"""
+
+from functools import lru_cache
+from statistics import median
+from typing import NamedTuple
+
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.experiment.load import load
+from chaosctl.experiment.timeouts import timeout_factor
+from chaosctl.experiment.values import toml_text
+from chaosctl.node.messages import RUNNER
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import make_plan
+from chaosctl.runner.search_runs import record_in_memory
+from chaosctl.runner.subjects import subject_of
+from chaosctl.support.units import NS_PER_S
+
+DEFAULT_PACE_S = 0.15
+"""For a pattern that has neither a takeover nor a timeout among its options."""
+
+MIN_PACE_S = 0.05
+
+PARTITIONS = 3
+
+
+class Pilot(NamedTuple):
+    """What the pilot has shown."""
+
+    pace_s: float
+    """How long the protocol takes to act on a fault."""
+    points: dict[str, int]
+    """How often the nodes together passed each point."""
+    events: list[str]
+
+
+@lru_cache(maxsize=16)
+def pilot_of(experiment_toml: str) -> Pilot:
+    """Simulate the system of an experiment with a few partitions. Raises RunError if it does not start."""
+    subject = subject_of(load(experiment_toml, catalogue()))
+    recovery_ms = round(1000 * subject.default_grace_s)
+    leader_event, _ = subject.leader_events()
+    target = "leader" if leader_event else "random"
+    times = {"at": f"{recovery_ms // 2}ms", "every": f"{3 * recovery_ms // 2}ms", "duration": f"{recovery_ms}ms"}
+    faults = [{"kind": "partition", "shape": "isolate", "target": target, **times}] if subject.nodes[1:] else []
+    duration = f"{PARTITIONS * 3 * recovery_ms // 2}ms"
+    settings = {
+        "faults": faults,
+        "duration": duration,
+        "grace": "0s",
+        "workload.rate": 10,
+        "expect": {},
+        "highlight": [],
+    }
+    overrides = [f"{key}={toml_text(value)}" for key, value in settings.items()]
+    plan = make_plan(load(experiment_toml, catalogue(), overrides=overrides), seed=0)
+    recording = record_in_memory(plan, messages_wanted=False)
+
+    default_s = DEFAULT_PACE_S * timeout_factor(plan.experiment)
+    pace_s = median(_takeovers_s(recording) or subject.timeouts.timeouts_s or [default_s])
+    events = sorted({row.event for row in recording.events if row.role != RUNNER})
+    return Pilot(max(MIN_PACE_S, pace_s), dict(sorted(plan.subject.passed_points().items())), events)
+
+
+def _takeovers_s(recording: Recording) -> list[float]:
+    """Return the time until a new leader, for each partition that had one."""
+    times_s = []
+    for fault in Phases.of(recording).faults:
+        starts_ns = [term.start_ns for term in terms_of(recording) if fault.start_ns < term.start_ns < fault.end_ns]
+        if starts_ns:
+            times_s.append((min(starts_ns) - fault.start_ns) / NS_PER_S)
+    return times_s

@@ -1,0 +1,129 @@
+"""`sweep --swarm` brings its own faults, stays within a pattern's claim, and says what it has tried."""
+
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.experiment.load import load
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.run import run_in_simulation
+from chaosctl.search.swarm import draw_experiment, with_choices
+from chaosctl.search.swarm.pilot import pilot_of
+from chaosctl.support.errors import BadInput
+from tests.conftest import plan_of
+
+VIEWSTAMPED = Path(__file__).parents[1] / "mutants" / "slips" / "viewstamped.py"
+
+ECHO = """
+from chaosctl import Message, Pattern, Role
+
+class Echo(Message):
+    echo: str
+class EchoOk(Message):
+    echo: str
+class Hello(Message):
+    pass
+class Alarm(Message):
+    pass
+
+class Parrot(Role):
+    async def on_echo(self, echo: Echo) -> None:
+        self.emit("heard")
+        await self.store.sync("always")
+        await self.send("n1", Hello())
+        if echo.echo == "fire":
+            self.emit("alarmed")
+            await self.store.sync("rarely")
+            await self.send("n1", Alarm())
+        await self.reply(echo, EchoOk(echo=echo.echo))
+
+ECHO = Pattern(name="parrot", summary="", roles={"parrot": Parrot}, workloads=("echo",), checks=("echo",), %s)
+"""
+
+
+def echo_file(keywords=""):
+    Path("parrot.py").write_text(ECHO % keywords)
+    Path("parrot.toml").write_text(text := f'system.pattern = "{Path.cwd()}/parrot.py"\n')
+    return text
+
+
+def draws(text, seeds=40):
+    experiment = with_choices(load(text, catalogue()))
+    return [draw_experiment(experiment, seed) for seed in range(seeds)]
+
+
+@pytest.mark.thorough
+def test_bug_that_needs_two_changes_of_leader_is_found_and_is_an_ordinary_run():
+    Path("vr.toml").write_text(f'system = {{ pattern = "{VIEWSTAMPED}", broken = "longest-log" }}')
+    assert CliRunner().invoke(app, "sweep --swarm --until-fail --workers 1 vr.toml").exit_code == 1
+    [file] = Path("results").glob("*/2*/experiment.toml")
+    assert CliRunner().invoke(app, f"run --simulate -q {file}").exit_code == 1
+    assert CliRunner().invoke(app, f"run --simulate -q --set 'system.broken=\"\"' {file}").exit_code in (0, 4)
+
+
+def test_pass_names_what_never_occurred_and_gives_no_failure_rate():
+    echo_file()
+    result = CliRunner().invoke(app, "sweep --swarm --seeds 5 --workers 1 parrot.toml")
+    lines = [line.strip() for line in result.stdout.splitlines()]
+    assert result.exit_code == 0
+    assert [line for line in lines if "never occurred" in line] == [
+        "Messages that never occurred: alarm",
+        "Events that never occurred: alarmed",
+        "Points that never occurred: parrot.rarely",
+    ]
+    assert "crash-all" in result.stdout
+    assert "%" not in result.stdout
+
+
+def test_without_a_claim_only_a_minority_ever_crashes():
+    counts = set()
+    for experiment in draws(echo_file()):
+        fatal = [each for each in experiment.faults if each.kind == "crash" or getattr(each, "mode", "slow") != "slow"]
+        nodes = {fault.target for fault in fatal}
+        assert nodes <= set(experiment.system.node_names())
+        assert 2 * len(nodes) < experiment.system.nodes
+        assert load(dump(experiment), catalogue()) == experiment
+        counts.add(len(nodes))
+    assert counts == {0, 1, 2}
+
+
+def test_faults_stay_within_the_claim():
+    experiments = draws(echo_file('tolerates=("loss", "pause")'))
+    assert {fault.kind for experiment in experiments for fault in experiment.faults} == {"loss", "pause"}
+    assert all(experiment.faults for experiment in experiments)
+
+
+@pytest.mark.parametrize(("keywords", "word"), [('tolerates=("los",)', "los"), ('swarm={"disk.snyc": ["1s"]}', "snyc")])
+def test_misspelt_claim_or_offer_is_an_error(keywords, word):
+    with pytest.raises(BadInput, match=f'{word}"'):
+        draws(echo_file(keywords))
+
+
+def test_seeds_vary_what_the_file_leaves_open_and_nothing_that_it_sets():
+    text = echo_file('swarm={"disk.sync": ["1ms", "3ms"]}')
+    assert {each.system.nodes for each in draws(text)} == {3, 4, 5}
+    pinned = draws(f"{text}system.nodes = 3\nworkload.timeout = '2s'")
+    assert {(each.system.nodes, each.workload.timeout, each.disk.sync) for each in pinned} == {
+        (3, 2, 0.001),
+        (3, 2, 0.003),
+    }
+
+
+def test_pace_follows_the_timeouts_of_the_protocol():
+    options = '{ heartbeat = "200ms", election_timeout_min = "2s", election_timeout_max = "3s" }'
+    assert 1.8 <= pilot_of(f'system = {{ pattern = "raft-election", options = {options} }}').pace_s <= 3.1
+
+
+def test_node_that_is_cut_off_gets_further_writes():
+    text = """
+    system.pattern = "quorum-register"
+    workload = { rate = 5, partition_writes = 5 }
+    faults = [{ kind = "partition", shape = "one-way", to = "n2", at = "1s", every = "400ms", duration = "100ms" }]
+    """
+    recording = run_in_simulation(plan_of(text), None).recording
+    starts_ns = {row.time for row in recording.faults if row.phase == "applied"}
+    sent = [row for row in recording.operations if row.type == "invoke" and row.time in starts_ns]
+    assert {(row.f, row.node) for row in sent} == {("write", "n2")}
