@@ -18,6 +18,7 @@ SCRIPTS = (
     "linearizability",
     "long_histories",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
+    "swarm",
     "election_timeout",
     "failure_detectors",
     "staleness",

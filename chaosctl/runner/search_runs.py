@@ -6,6 +6,7 @@ repeat the same run with more time at its end.
 """
 
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import msgspec
@@ -43,7 +44,11 @@ def simulate_drawn(plan: Plan) -> RunResult:
     def simulate(plan: Plan) -> RunResult:
         # `progress` looks for ignored requests only if the pattern promises an answer to each.
         wanted = checks_need_messages(plan) or plan.subject.always_answers
-        recording, verdict = judge_in_simulation(plan, messages_wanted=wanted, is_drawn=True)
+        recording = record_in_memory(plan, messages_wanted=wanted)
+        if not wanted:  # If a check asks for the log after all, the seed is repeated.
+            repeat = cache(lambda: record_in_memory(make_plan(plan.experiment, plan.seed), messages_wanted=True))
+            recording.messages = lambda: repeat().messages()
+        verdict = judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics(), is_drawn=True)
         return RunResult(None, plan, recording, RunMetrics(), verdict, interrupted=False)
 
     return _until_decided(plan, simulate)
@@ -78,13 +83,13 @@ def extend_plan(plan: Plan, verdict: VerdictDocument) -> Plan | None:
 
 
 def judge_in_simulation(
-    plan: Plan, *, messages_wanted: bool, report_points: bool = False, is_drawn: bool = False
+    plan: Plan, *, messages_wanted: bool, report_points: bool = False
 ) -> tuple[Recording, VerdictDocument]:
     """Simulate a plan once, in memory. To save time, skip the metrics unless a threshold needs them."""
     recording = record_in_memory(plan, messages_wanted=messages_wanted, report_points=report_points)
     expect = plan.experiment.expect
     metrics = measure_all(recording, plan.experiment.own_metrics) if expect.thresholds else RunMetrics()
-    return recording, judge(recording, expect, plan.subject.check_names, metrics, is_drawn=is_drawn)
+    return recording, judge(recording, expect, plan.subject.check_names, metrics)
 
 
 def record_in_memory(plan: Plan, *, messages_wanted: bool, report_points: bool = False) -> Recording:

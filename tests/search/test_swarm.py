@@ -49,13 +49,13 @@ system = { pattern = "raft-election", nodes = 4 }
 faults = [
     { name = "lossy", kind = "duplicate" },
     { name = "loss", kind = "loss", from = "all", to = "all", probability = 0.3, at = "600ms", duration = "300ms" },
-    %s
-]
-""" % "".join(
+"""
+MANY_FAULTS += "".join(
     f'{{ name = "{kind}{number}", kind = "{kind}", target = "random", at = "600ms", duration = "100ms" }},'
     for kind in ("crash", "pause")
     for number in range(10)
 )
+MANY_FAULTS += "]"
 
 
 @pytest.fixture(autouse=True)

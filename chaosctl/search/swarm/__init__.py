@@ -54,7 +54,7 @@ def draw_experiment(experiment: Experiment, seed: int) -> Experiment:
         drawn = Storm(drawn, pattern, pilot_of(text), random).experiment()
     expect = drawn.expect.model_copy(update={"thresholds": []})
     # A stepwise run waits for recovery after each fault. That would undo the close timing that we have just drawn.
-    return drawn.model_copy(update={"expect": expect, "stepwise": False})
+    return drawn.model_copy(update={"expect": expect, "stepwise": False, "seed": seed})
 
 
 def stormed_pattern(experiment: Experiment) -> Pattern | None:

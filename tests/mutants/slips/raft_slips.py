@@ -47,7 +47,7 @@ class TruncatesInMemory(Replica):
     """Deleted entries stay on disk, and come back with a restart."""
 
     async def start(self) -> None:
-        self.store.delete = lambda key: None
+        self.store.delete = lambda _key: None
         await super().start()
 
 
@@ -69,11 +69,23 @@ class TermInMemory(Replica):
         await super().on_append_entries(append)
 
 
+class StaleAck(Replica):
+    """Checks the term of a confirmation, awaits, and then counts it in whatever term it leads by then."""
+
+    async def on_appended(self, appended: Appended) -> None:
+        await self.on_heartbeat_ack(appended)
+        if self.state == "leader" and appended.term == self.current_term:
+            await self.answer_reads()
+            appended.term, appended.round = self.current_term, 0
+            await super().on_appended(appended)
+
+
 BUGS = replace(
     raft.RAFT,
     name="raft-bugs",
     settle=0.0,
     broken={
+        "stale-ack": StaleAck,
         "stale-reply": StaleReply,
         "keeps-match": KeepsMatch,
         "acks-whole-log": AcksWholeLog,
