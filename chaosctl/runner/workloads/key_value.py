@@ -62,7 +62,7 @@ class KeyValue(Workload):
     operations = ("read", "write", "cas")
     refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED}
     idempotent = frozenset({"read"})
-    swarm: ClassVar = {"workload.options.keys": [1, 2, 5], "workload.options.reads": [0.3, 0.7]}
+    swarm: ClassVar = {"workload.options.keys": [1, 2, 5], "workload.options.reads": [0.3, 0.7, 0.97]}
 
     def __post_init__(self) -> None:
         self._next_value = count(1)

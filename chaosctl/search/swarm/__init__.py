@@ -36,10 +36,14 @@ CHOICES: dict[str, Sequence[Any]] = {
     "network.latency": [{"distribution": "exponential", "mean": "2ms"}],
     "disk.sync": ["2ms", "10ms"],
     "workload.rate": [5, 5, 10, 40],
+    "workload.burst": [1, 1, 3],
     "workload.timeout": ["400ms", "1s"],
-    "workload.partition_writes": [0, 2, 6],
+    "workload.partition_writes": [0, 1, 2, 6],
 }
 """For every pattern. A low rate is cheap, and leaves replicas as different as a fault has made them."""
+
+HIGH_RATES = {"workload.rate": [10, 25, 25, 100]}
+"""For a pattern that reports nothing about its data. Only a client that reads at the right moment can see a bug."""
 
 
 def draw_experiment(experiment: Experiment, seed: int) -> Experiment:
@@ -73,7 +77,9 @@ def with_choices(experiment: Experiment) -> Experiment:
     if pattern is None:
         return experiment
     _check_offers(experiment, pattern)
-    offered = {**CHOICES, **load_workload(subject_of(experiment).workload_kind).swarm, **pattern.swarm}
+    subject = subject_of(experiment)
+    rates = HIGH_RATES if set(subject.steps()["events"]) <= set(subject.leader_events()) else {}
+    offered = {**CHOICES, **rates, **load_workload(subject.workload_kind).swarm, **pattern.swarm}
     if experiment.workload.timeout > CLIENT_TIMEOUT_S:  # The network is slow.
         del offered["workload.timeout"]
     text = dump(experiment.model_copy(update={"swarm": {}}))

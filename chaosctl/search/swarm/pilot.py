@@ -34,6 +34,7 @@ class Pilot(NamedTuple):
 
     pace_s: float
     """How long the protocol takes to act on a fault."""
+    is_pace_measured: bool
     points: dict[str, int]
     """How often the nodes together passed each point."""
     events: list[str]
@@ -62,9 +63,10 @@ def pilot_of(experiment_toml: str) -> Pilot:
     recording = record_in_memory(plan, messages_wanted=False)
 
     default_s = DEFAULT_PACE_S * timeout_factor(plan.experiment)
-    pace_s = median(_takeovers_s(recording) or subject.timeouts.timeouts_s or [default_s])
+    takeovers_s = _takeovers_s(recording)
+    pace_s = median(takeovers_s or subject.timeouts.timeouts_s or [default_s])
     events = sorted({row.event for row in recording.events if row.role != RUNNER})
-    return Pilot(max(MIN_PACE_S, pace_s), dict(sorted(plan.subject.passed_points().items())), events)
+    return Pilot(max(MIN_PACE_S, pace_s), bool(takeovers_s), dict(sorted(plan.subject.passed_points().items())), events)
 
 
 def _takeovers_s(recording: Recording) -> list[float]:
