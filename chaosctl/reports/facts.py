@@ -19,6 +19,7 @@ from math import floor
 from operator import attrgetter
 from typing import NamedTuple
 
+from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.analysis.history.event_types.runner import Exited, ProgramsRestarted, Started
 from chaosctl.analysis.history.events import events_of, node_events
@@ -29,8 +30,8 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.degradation import degraded_periods
-from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.metrics.outages import Outage, outages_of
+from chaosctl.analysis.metrics.demand import Demand, demand_of
+from chaosctl.analysis.metrics.outages import Outage, outage_at_node, outages_of
 from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import fault_clause, message_limit, name_nodes
 from chaosctl.reports.formatting import OF_CLIENT_TIME, span_text, time_text
@@ -195,16 +196,16 @@ def _outages(recording: Recording) -> Iterator[Fact]:
             yield Fact(period.start_ns, f"{share} of {served}")
         else:
             counts = f"{period.served_count} of {period.due_count}"
-            yield Fact(period.start_ns, f"{counts} {served}, in {share} {OF_CLIENT_TIME}")
+            whole = f"{OF_CLIENT_TIME} for these" if period.f else OF_CLIENT_TIME
+            yield Fact(period.start_ns, f"{counts} {served}, in {share} {whole}")
 
-    answers: dict[Fact, None] = {}  # An ordered set: an outage that spans several partitions ends only once.
+    once: dict[Fact, None] = {}  # An ordered set: an outage that spans several partitions ends only once.
     for outage in outages:
         overlapping = [period for period in periods if period.has_nodes_of(outage)]
         if any(period.start_ns <= outage.start_ns < period.end_ns for period in overlapping):
             continue  # It is a chance streak.
         if len(outage.calls) == 1:  # One operation says nothing about the other nodes or operations.
-            invoked = outage.calls[0].invoked
-            yield Fact(outage.start_ns, f'one "{invoked.f}" operation at {invoked.node} is not served')
+            once[_single_operation(demand, outage.calls[0])] = None
             continue
         if count := _count_if_sparse(outage):
             kind = f'"{outage.f}" ' if outage.f else ""
@@ -220,8 +221,16 @@ def _outages(recording: Recording) -> Iterator[Fact]:
         if answer_ns is not None and not any(period.start_ns <= answer_ns < period.end_ns for period in overlapping):
             # If clients were idle after the outage, the system may have been back before this answer.
             verb = "are served again" if answer_ns == outage.end_ns else "get their next answer"
-            answers[Fact(answer_ns, f"{subject} {verb}")] = None
-    yield from answers
+            once[Fact(answer_ns, f"{subject} {verb}")] = None
+    yield from once
+
+
+def _single_operation(demand: Demand, call: Call) -> Fact:
+    """Without a rate, a client that hangs sends nothing else. So one operation may stand for a long outage."""
+    invoked = call.invoked
+    if not demand.has_rate and (outage := outage_at_node(demand, call)) and outage.seconds >= MIN_OUTAGE_S:
+        return Fact(outage.start_ns, f"clients of {invoked.node} are not served for {span_text(outage.seconds)}")
+    return Fact(demand.attributed_time_ns(call), f'one "{invoked.f}" operation at {invoked.node} is not served')
 
 
 def _count_if_sparse(outage: Outage) -> int:

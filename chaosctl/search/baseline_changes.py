@@ -98,7 +98,8 @@ def _edits(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
     written = {path for path, _, _ in _changed_values(as_written(before.experiment), as_written(now.experiment))}
     chosen = written | {("workload", "kind")}
     for path, old, new in _changed_values(_with_defaults(before), _with_defaults(now)):
-        if path[0] not in IGNORED_KEYS:
+        is_name_of_fault = (path[0], *path[2:]) == ("faults", "name")
+        if path[0] not in IGNORED_KEYS and not is_name_of_fault:
             yield BaselineEdit(
                 key=path_text(path) if path in written else f"the default of {path_text(path)}",
                 before="" if old is None else toml_text(old),
@@ -113,7 +114,7 @@ def _with_defaults(plan: Plan) -> TomlTable:
     data = as_written(plan.experiment)
     data["system"]["nodes"] = plan.experiment.system.nodes
     data["workload"] = data.get("workload", {}) | {"kind": plan.subject.workload_kind, "clients": clients}
-    return data | {"grace": duration_text(plan.grace_s)}
+    return data | {"grace": duration_text(round(plan.grace_s, 9))}
 
 
 def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Any, Any]]:

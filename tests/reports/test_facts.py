@@ -429,3 +429,18 @@ def test_a_node_with_a_head_start_resumes_before_its_fault_ends(tmp_path):
     saved = run_one(plan_of(text_of(SAMPLE[0]), overrides=[pause]), tmp_path, simulate=True)
     lines = lines_of(read_run(saved.folder))
     assert {"1200 n1 resumes", "1500 the isolation of n1 ends"} <= set(lines)
+
+
+@pytest.mark.parametrize("seed", [1, 3])
+def test_without_a_rate_a_client_that_hangs_shows_as_an_outage_of_its_node(simulated, seed):
+    run = simulated(f"""
+        seed = {seed}
+        duration = "2500ms"
+        grace = "100ms"
+        system.pattern = "raft"
+        workload = {{ clients = 3, timeout = "500ms" }}
+        faults = [{{ kind = "crash", target = "n3", at = "1s", restart_after = "1s" }}]
+    """)
+    [fact] = [fact for fact in facts_of(run) if "not served" in fact.text]
+    assert re.fullmatch(r"clients of n3 are not served for 1\.\d+ s", fact.text)
+    assert fact.time_ns == pytest.approx(1000 * MS, abs=20 * MS)

@@ -109,6 +109,13 @@ def outages_of(demand: Demand, f: str = "") -> list[Outage]:
     return outages
 
 
+def outage_at_node(demand: Demand, call: Call) -> Outage | None:
+    """Return the longest outage of one node alone that an operation is part of."""
+    calls = [each for each in demand.calls if each.invoked.node == call.invoked.node]
+    outages = [outage for outage in _outages_among(calls, "", demand) if call in outage.calls]
+    return max(outages, key=attrgetter("seconds"), default=None)
+
+
 def outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Outage]]:
     """Return the outages of each slice of the phase `all`. One for all kinds of operation has those of each kind."""
     by_slice: defaultdict[Slice, list[Outage]] = defaultdict(list)

@@ -61,18 +61,21 @@ class Arrows:
                 rank=rank,
                 operation=thread,
             )
+        words = answer_words(call)
+        if any(thread < index < row.index for index in self._scene.calls):  # Another request stands in between.
+            words += f" ({request_words(call)})"
         reply = self._replies.get(thread)
         if reply is not None and reply.delivered_ns is not None and reply.delivered_ns <= row.time:
             sender = reply.row.process
         elif row.is_answer:
             sender = row.node or call.invoked.node
         else:
-            return Note(time_ns=row.time, lifelines=(client,), text=answer_words(call), rank=rank, operation=thread)
+            return Note(time_ns=row.time, lifelines=(client,), text=words, rank=rank, operation=thread)
         return Arrow(
             time_ns=row.time,
             senders=(sender,),
             receivers=(client,),
-            label=answer_words(call),
+            label=words,
             is_answer=True,
             is_marked=is_evidence,
             is_of_request=True,
