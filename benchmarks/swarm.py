@@ -16,7 +16,6 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import simulate_drawn
 from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
-from chaosctl.search.swarm import with_choices
 
 FOLDER = Path(__file__).parents[1] / "tests" / "mutants" / "slips"
 RAFT_SLIPS = (
@@ -70,7 +69,7 @@ def _search(slip: str, budget_s: float) -> tuple[float, int, str]:
 def _jobs(pattern: str, broken: str, budget_s: float) -> Iterator[SeedJob]:
     """Yield the first seed, and further ones while CPU time is left."""
     end_s = time.process_time() + budget_s
-    text = dump(with_choices(load(f'system = {{ pattern = "{pattern}", broken = "{broken}" }}', catalogue())))
+    text = dump(load(f'system = {{ pattern = "{pattern}", broken = "{broken}" }}', catalogue()))
     for seed in count():
         yield SeedJob(text, seed, swarm=True)
         if time.process_time() >= end_s:

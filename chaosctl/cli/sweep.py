@@ -25,7 +25,6 @@ from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobRunner, core_count
 from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_seed
-from chaosctl.search.swarm import with_choices
 from chaosctl.search.sweep import SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
 from chaosctl.support.errors import ExitCode
@@ -143,8 +142,6 @@ def _sweep_experiment(
 
 def _check_determinism(experiment: Experiment, options: SweepOptions, workers: int, *, as_json: bool) -> ExitCode:
     """Run each seed twice, and print the seeds whose runs differ."""
-    if options.swarm:
-        experiment = with_choices(experiment)
     seed_count = 0
     differences = []
     for _, difference in run_twice(seed_jobs(experiment, options), workers):

@@ -854,6 +854,8 @@ class ExpectTable(Table):
     """Known findings of `explore`, each with the reason to accept it. The report prints the line to copy."""
     thresholds: list[Threshold] = []
     """Bounds for metrics."""
+    drawn_faults: bool = False
+    """`sweep --swarm` sets it. Only one fault must then have an effect, and the system need not serve before it."""
     runtimes: list[Literal["processes", "simulation"]] = ["processes", "simulation"]
     """Where the experiment can run."""
     why: str = ""

@@ -36,6 +36,12 @@ class Event(msgspec.Struct, tag_field="event", tag=snake_case):
     A cell survives a crash if the event was durable. An event of a transaction sets the cells of that transaction.
     """
 
+    def __init_subclass__(cls) -> None:
+        cells: object = cls.cells
+        is_valid = isinstance(cells, Mapping) and all(isinstance(text, str) for text in (*cells, *cells.values()))
+        if not is_valid:
+            raise TypeError(f'{cls.__name__}.cells must have a text for each column, such as {{"term": "{{term}}"}}')
+
 
 def fields_of(event: Event) -> dict[str, Any]:
     """Return an event's fields for its row, without those that are unset."""

@@ -48,7 +48,7 @@ def simulate_drawn(plan: Plan) -> RunResult:
         if not wanted:  # If a check asks for the log after all, the seed is repeated.
             repeat = cache(lambda: record_in_memory(make_plan(plan.experiment, plan.seed), messages_wanted=True))
             recording.messages = lambda: repeat().messages()
-        verdict = judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics(), is_drawn=True)
+        verdict = judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics())
         return RunResult(None, plan, recording, RunMetrics(), verdict, interrupted=False)
 
     return _until_decided(plan, simulate)

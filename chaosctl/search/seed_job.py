@@ -47,6 +47,8 @@ class SeedJob:
     seed: int
     swarm: bool = False
     """Whether the seed draws its own faults, and values from `[swarm]`: see `swarm/`."""
+    fixed_keys: tuple[str, ...] = ()
+    """See `draw_experiment`."""
 
 
 class SeedResult(msgspec.Struct, kw_only=True):
@@ -144,7 +146,7 @@ def plan_of(job: SeedJob) -> Plan:
     """Return the plan of a job. Raises BadInput if its experiment is invalid."""
     experiment = _load(job.experiment_toml)
     if job.swarm:
-        experiment = draw_experiment(experiment, job.seed)
+        experiment = draw_experiment(experiment, job.seed, job.fixed_keys)
     return make_plan(experiment, job.seed)
 
 
@@ -166,6 +168,9 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
 def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
     recording = run.recording
     event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
+    missed = _missed_steps(run.plan.subject, event_counts) if job.swarm else {}
+    if missed and "system.pattern" in job.fixed_keys:  # Other seeds have another pattern.
+        missed = {f"{kind} of {recording.info.pattern}": names for kind, names in missed.items()}
     result = SeedResult.of_run(job.seed, run)
     if job.swarm and result.verdict == "unknown" and not result.is_suspected:
         result.why = result.why.partition(". ")[0]  # The rest is advice on a file that the user has not written.
@@ -173,7 +178,7 @@ def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
         result,
         faults=dict(Counter(row.kind for row in recording.faults if row.phase == "healed" and row.touched)),
         leader_changes=max(0, event_counts[recording.info.leader_event or ""] - 1),
-        missed=_missed_steps(run.plan.subject, event_counts) if job.swarm else {},
+        missed=missed,
         simulated_s=recording.info.end_ns / NS_PER_S,
         wall_s=wall_s,
     )

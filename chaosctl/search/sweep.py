@@ -35,7 +35,7 @@ from chaosctl.runner.subjects import subject_of
 from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
-from chaosctl.search.swarm import stormed_pattern, with_choices
+from chaosctl.search.swarm import Choices, fixed_keys_of, offers_of, stormed_pattern
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import ExitCode, RunError
 from chaosctl.support.text import safe_name
@@ -92,6 +92,8 @@ class Sweep:
     simulated_s: float = 0.0
     wall_s: float = 0.0
     is_interrupted: bool = False
+    offers: Choices = field(default_factory=dict)
+    """What a swarm varies besides the table `[swarm]`."""
 
     def add(self, seed: int, result: SeedResult | JobFailure) -> None:
         """Add the result of a seed. Raises RunError if most seeds crash their worker."""
@@ -175,9 +177,11 @@ class Sweep:
 
     def never_occurred(self) -> dict[str, list[str]]:
         """Return the messages, events and points that no seed of a swarm has reached."""
-        missed = [result.missed for result in self.results if result.missed]
-        first = missed[0] if missed else {}
-        return {kind: [name for name in first[kind] if all(name in each[kind] for each in missed)] for kind in first}
+        never: dict[str, list[str]] = {}
+        for result in self.results:
+            for kind, names in result.missed.items():
+                never[kind] = [name for name in never.get(kind, names) if name in names]
+        return never
 
     @property
     def exit_code(self) -> ExitCode:
@@ -212,7 +216,8 @@ class SeedsLog:
 
     def __init__(self, results: Path, experiment: Experiment, *, swarm: bool) -> None:
         self._path = safe_join(results, safe_name(experiment.name), "sweep", SEEDS_FILE)
-        self._digest = sha256(msgspec.json.encode([source_digest(), swarm, dump(experiment)])).hexdigest()[:16]
+        inputs = [source_digest(), swarm and fixed_keys_of(experiment), dump(experiment)]
+        self._digest = sha256(msgspec.json.encode(inputs)).hexdigest()[:16]
         self.earlier_results = self._intact_results()
 
         # A sweep that was killed may have left half a line, which would spoil the next line that we append.
@@ -261,13 +266,12 @@ def sweep(
 
     Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
-    if options.swarm:
-        experiment = with_choices(experiment)
+    offers = offers_of(experiment) if options.swarm else {}
     log = SeedsLog(results_folder, experiment, swarm=options.swarm)
     # The log's digest does not cover a real system. The user may have changed the program since its seeds passed.
     is_simulated = subject_of(experiment).default_runtime == "simulation"
     resumed = [result for result in log.earlier_results if is_simulated and options.includes(result.seed)]
-    state = Sweep(experiment, options, results=resumed, resumed_count=len(resumed))
+    state = Sweep(experiment, options, results=resumed, resumed_count=len(resumed), offers=offers)
     if options.until_fail and state.has_failed:
         return state
 
@@ -317,7 +321,7 @@ def seed_jobs(
         if options.seconds is not None and time.perf_counter() - started > options.seconds:
             return
         if seed not in finished_seeds:
-            yield SeedJob(experiment_toml, seed, options.swarm)
+            yield SeedJob(experiment_toml, seed, options.swarm, fixed_keys_of(experiment))
 
 
 def _is_failure(result: SeedResult | JobFailure) -> bool:
@@ -329,7 +333,7 @@ def _find_or_record_run(state: Sweep, result: SeedResult, results_folder: Path) 
     """Return the folder of a seed's run. A simulation has none yet, so it is repeated below `results_folder`."""
     if result.folder:
         return Path(result.folder)
-    job = SeedJob(dump(state.experiment), result.seed, state.options.swarm)
+    job = SeedJob(dump(state.experiment), result.seed, state.options.swarm, fixed_keys_of(state.experiment))
     folder = record_seed(job, results_folder).folder
     assert folder is not None, "a recorded run has a folder"
     return folder
@@ -354,7 +358,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "is_interrupted": state.is_interrupted,
         "first_seed": state.options.first_seed,
         "swarm": state.options.swarm,
-        "choices": state.experiment.swarm,
+        "choices": state.experiment.swarm | {key: list(values) for key, values in state.offers.items()},
         "seeds": len(state.results) + len(state.job_failures),
         "earlier": state.resumed_count,
         "passed": len(state.with_verdict("pass")),
@@ -385,7 +389,8 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
 def _system_text(state: Sweep) -> str:
     """Name the system, without its number of nodes if the seeds choose that."""
     text = state.experiment.system.text()
-    return text.rpartition(", ")[0] if state.options.swarm and "system.nodes" in state.experiment.swarm else text
+    is_chosen = state.options.swarm and "system.nodes" in (*state.experiment.swarm, *state.offers)
+    return text.rpartition(", ")[0] if is_chosen else text
 
 
 def _not_tolerated(state: Sweep) -> list[str]:

@@ -52,7 +52,7 @@ HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
 ENGLISH_PAGE_COUNT = 12
-MAX_WORDS = 10_600
+MAX_WORDS = 11_450
 """The budget for all English pages together, so that a newcomer can read them in one sitting."""
 
 

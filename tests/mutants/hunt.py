@@ -22,7 +22,6 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.seed_job import SeedJob, run_seed
-from chaosctl.search.swarm import with_choices
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import SCHEDULES, Mutant, installed, without_broken_variant
 from tests.mutants.table import MUTANTS
@@ -150,7 +149,7 @@ def _aimed_search(bug: PlantedBug) -> SearchResult | None:
 
 
 def _blind_search(bug: PlantedBug, limit: SearchLimit) -> SearchResult:
-    text = dump(with_choices(soak_of(bug.pattern, bug.overrides)))
+    text = dump(soak_of(bug.pattern, bug.overrides))
 
     start_cpu_s = time.process_time()
     seed = 0

@@ -32,7 +32,6 @@ from chaosctl.search.explore.schedule_job import ScheduleJob, load_with_duration
 from chaosctl.search.explore.schedules import faults_at
 from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
-from chaosctl.search.swarm import with_choices
 from chaosctl.support.errors import RunError
 from tests.conftest import EXPERIMENTS
 from tests.mutants import judge
@@ -155,7 +154,7 @@ def first_detection(job: MutationJob) -> str | None:
 
 def _detections(pattern: str, job: MutationJob) -> Iterator[str]:
     """Yield what fails, the quickest to try first."""
-    soak = with_choices(soak_of(pattern))
+    soak = soak_of(pattern)
     yield from _soak_failures(soak, range(min(FIRST_SEEDS, job.seeds)))
     for name, experiment in _experiments(pattern).items():
         yield from _baseline_regressions(name, experiment)

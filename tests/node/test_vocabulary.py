@@ -37,7 +37,7 @@ def test_messages_of_other_patterns_are_excluded() -> None:
 @pytest.mark.parametrize("name", PATTERNS)
 def test_fault_can_wait_for_every_event_that_the_pattern_declares(name: str) -> None:
     pattern = load_pattern(name)
-    declared = {pattern.leader_event, pattern.stepped_down_event, *pattern.sometimes} - {None}
+    declared = {pattern.leader_event, pattern.stepped_down_event} - {None}
     assert declared <= set(event_names(pattern.all_role_classes()))
 
 

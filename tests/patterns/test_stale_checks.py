@@ -174,6 +174,23 @@ async def test_old_leader_gives_a_joining_standby_no_table():
 
 
 @pytest.mark.trio
+async def test_standby_replaces_its_table_only_with_one_that_has_its_open_tasks():
+    term, calls, _ = await start_leader()
+    await term.admit(protocol.Join(src="n1", epoch=1, entries=[protocol.Entry(7, protocol.Fence(1, 1), "n3")]))
+    (joined,) = calls.replied
+    assert [entry.task for entry in joined.entries] == [7]
+
+
+@pytest.mark.trio
+async def test_cold_standby_counts_a_result_whose_newer_assignment_never_arrived():
+    term, _, _ = await start_leader()
+    term.table.save(protocol.Entry(7, protocol.Fence(1, 2), "n3"))
+    term.recalled["n3"] = [protocol.HeldTask(7, protocol.Fence(1, 1), run="n3/1.1")]
+    await term.complete_table()
+    assert term.table.entries[7].run == "n3/1.1"
+
+
+@pytest.mark.trio
 async def test_old_leader_begins_no_checkpoint():
     term, calls, depose = await start_leader()
     during_next(calls, "sleep", depose)

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from chaosctl.analysis.history.records import Operation
-from chaosctl.runner.health import Health
+from chaosctl.runner.health import Health, Serving
 from chaosctl.runner.prober import Prober
 from chaosctl.runner.workloads.workload import Invocation
 
@@ -15,7 +15,7 @@ from chaosctl.runner.workloads.workload import Invocation
 @pytest.mark.parametrize("stuck", [[], ["2"]])
 def test_only_a_key_without_any_answer_is_unserved(stuck):
     workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], exhaustible=())
-    health = Health(workload, every_node_serves=True)
+    health = Health(workload, Serving.EVERY_NODE, is_removed=lambda _node: False)
     now_ns = 0
 
     def read_all(failing):

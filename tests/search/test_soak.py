@@ -9,7 +9,6 @@ import pytest
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.search.pool.local import Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
-from chaosctl.search.swarm import with_choices
 from chaosctl.search.sweep import SweepOptions, as_document, sweep
 from chaosctl.support.errors import ExitCode
 from tests.conftest import IS_FULL, SHIPPED_PATTERNS, every_third
@@ -80,5 +79,5 @@ def test_correct_pattern_survives_a_swarm(pattern, tmp_path):
 )
 def test_broken_variant_fails_within_twenty_seeds(pattern, broken):
     experiment = soak_of(pattern, [f'system.broken="{broken}"'])
-    text = dump(with_choices(experiment))
+    text = dump(experiment)
     assert any(run_seed(SeedJob(text, seed, swarm=True)).verdict == "fail" for seed in range(20))

@@ -10,7 +10,7 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.swarm import draw_experiment, with_choices
+from chaosctl.search.swarm import draw_experiment
 from chaosctl.search.swarm.pilot import pilot_of
 from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of
@@ -51,7 +51,7 @@ def echo_file(keywords=""):
 
 
 def draws(text, seeds=40):
-    experiment = with_choices(load(text, catalogue()))
+    experiment = load(text, catalogue())
     return [draw_experiment(experiment, seed) for seed in range(seeds)]
 
 
@@ -127,3 +127,10 @@ def test_node_that_is_cut_off_gets_further_writes():
     starts_ns = {row.time for row in recording.faults if row.phase == "applied"}
     sent = [row for row in recording.operations if row.type == "invoke" and row.time in starts_ns]
     assert {(row.f, row.node) for row in sent} == {("write", "n2")}
+
+
+def test_offers_follow_what_the_file_lets_a_seed_choose():
+    text = 'system.pattern = "tcc"\nswarm = { "system.pattern" = ["tcc", "single"], "network.latency" = ["300ms"] }'
+    experiments = draws(text, seeds=10)
+    assert {each.system.pattern for each in experiments} == {"tcc", "single"}
+    assert all(each.workload.timeout > 10 for each in experiments)

@@ -34,22 +34,17 @@ from chaosctl.support.user_code import is_user_file
 
 
 def judge(
-    recording: Recording,
-    expect: ExpectTable,
-    check_names: Sequence[str],
-    metrics: RunMetrics,
-    *,
-    is_drawn: bool = False,
+    recording: Recording, expect: ExpectTable, check_names: Sequence[str], metrics: RunMetrics
 ) -> VerdictDocument:
     """Return the verdict on a recording, and whether it is what the experiment expects.
 
-    Checks that `expect` names are judged whether `check_names` has them or not. For `is_drawn`, see
-    `coverage_gaps`.
+    Checks that `expect` names are judged whether `check_names` has them or not.
     """
     checks = _judge_checks(recording, expect, check_names)
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)
     # A doubt is a reason why the run may have tested nothing.
-    doubts = [_Reason(gap.text, gap.disturbance, gap.cause) for gap in coverage_gaps(recording, is_drawn=is_drawn)]
+    gaps = coverage_gaps(recording, is_drawn=expect.drawn_faults)
+    doubts = [_Reason(gap.text, gap.disturbance, gap.cause) for gap in gaps]
     if not checks and not thresholds:
         text = "Nothing was checked. Name checks or thresholds in [expect]."
         doubts.insert(0, _Reason(text, cause="nothing-checked"))

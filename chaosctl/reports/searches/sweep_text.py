@@ -138,6 +138,8 @@ def coverage(document: SweepDocument) -> Iterator[str]:
         return
     faults = ", ".join(f"{printable(kind)} {count:,}" for kind, count in document["faults"].items())
     yield f"Faults that had an effect: {faults or 'none'}"
+    if "crash-all" in document["not_tolerated"] and "crash" not in document["faults"]:
+        yield "No crash was tested. With fewer than 3 nodes, a pattern must tolerate crash-all to get any."
     if document["leader_changes"]:
         yield f"Changes of leader: {document['leader_changes']:,}"
     for kind, names in document["never_occurred"].items():

@@ -2,20 +2,23 @@
 
 Groce et al., "Swarm Testing" (ISSTA 2012): runs that leave some features out find bugs that runs with all of them hide.
 
-1. A seed picks one value of each key in `[swarm]`. For a pattern, `with_choices` adds those that the file omits.
+1. A seed picks one value of each key in `[swarm]`. For a pattern, it then picks among `offers_of`.
 2. It draws faults that the pattern claims to tolerate (storm.py), at the pace that a first run has shown (pilot.py).
    Or it varies the faults of the file (given_faults.py). A real system, or a file with a script, gets only those.
 
 The result is an ordinary experiment, which `run --simulate`, `replay` and `shrink` take.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
+from math import ceil
+from random import Random
 from typing import Any
 
 from chaosctl.experiment.load import load
-from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment, Table
+from chaosctl.experiment.model import Experiment, Table
+from chaosctl.experiment.timeouts import timeout_factor
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
 from chaosctl.node.pattern import Pattern
@@ -28,10 +31,13 @@ from chaosctl.search.swarm.pilot import pilot_of
 from chaosctl.search.swarm.storm import Storm
 from chaosctl.support.errors import BadInput
 
+Choices = Mapping[str, Sequence[Any]]
+"""Dotted keys of an experiment, each with the values of which a seed picks one."""
+
 P_GIVEN_FAULTS = 0.25
 """The share of seeds that vary the faults of the file, if it has any."""
 
-CHOICES: dict[str, Sequence[Any]] = {
+CHOICES: Choices = {
     "system.nodes": [3, 3, 3, 4, 5, 5],
     "network.latency": [{"distribution": "exponential", "mean": "2ms"}],
     "disk.sync": ["2ms", "10ms"],
@@ -46,17 +52,31 @@ HIGH_RATES = {"workload.rate": [10, 25, 25, 100]}
 """For a pattern that reports nothing about its data. Only a client that reads at the right moment can see a bug."""
 
 
-def draw_experiment(experiment: Experiment, seed: int) -> Experiment:
-    """Return this seed's experiment, from one that is `with_choices`. Thresholds describe other faults, and go."""
+MAX_PACE_OF_RATES_S = 0.4
+"""The rates above suit protocols up to this pace. A slower one has longer runs, and gets fewer requests per second."""
+
+
+def draw_experiment(experiment: Experiment, seed: int, fixed_keys: tuple[str, ...] = ()) -> Experiment:
+    """Return this seed's experiment. It has no thresholds, because those describe other faults.
+
+    TOML from `dump` omits the keys that have their default value. So `fixed_keys` may add those of `fixed_keys_of`.
+    """
     random = random_stream(seed, "swarm")
-    text = dump(experiment.model_copy(update={"swarm": {}}))
-    drawn = _with_values(text, [_setting(key, random.choice(values)) for key, values in experiment.swarm.items()])
+    drawn = _with_values(dump(experiment.model_copy(update={"swarm": {}})), _pick(experiment.swarm, random))
     pattern = stormed_pattern(drawn)
-    if pattern is None or (drawn.faults and random.random() < P_GIVEN_FAULTS):
+    if pattern is None:
         drawn = drawn.model_copy(update={"faults": list(vary_faults(drawn, random))})
     else:
-        drawn = Storm(drawn, pattern, pilot_of(text), random).experiment()
-    expect = drawn.expect.model_copy(update={"thresholds": []})
+        text = dump(drawn)
+        offers = _offers(text, (*fixed_keys, *fixed_keys_of(experiment)))
+        drawn = _with_values(text, _pick(offers, random))
+        if drawn.faults and random.random() < P_GIVEN_FAULTS:
+            faults = vary_faults(drawn, random, moves_crashes="crash-all" in pattern.tolerates)
+            drawn = drawn.model_copy(update={"faults": list(faults)})
+        else:
+            drawn = Storm(drawn, pattern, pilot_of(text), random).experiment()
+    is_simulated = subject_of(drawn).default_runtime == "simulation"
+    expect = drawn.expect.model_copy(update={"thresholds": [], "drawn_faults": is_simulated})
     # A stepwise run waits for recovery after each fault. That would undo the close timing that we have just drawn.
     return drawn.model_copy(update={"expect": expect, "stepwise": False, "seed": seed})
 
@@ -68,27 +88,44 @@ def stormed_pattern(experiment: Experiment) -> Pattern | None:
     return load_pattern(name) if name and is_simulated and not experiment.workload.script else None
 
 
-def with_choices(experiment: Experiment) -> Experiment:
-    """Add to `[swarm]` what chaosctl, the workload and the pattern offer to vary, unless the file sets it.
+def offers_of(experiment: Experiment) -> Choices:
+    """Return what chaosctl, the workload and the pattern offer to vary, without the keys that the file sets.
 
     Raises BadInput if the pattern offers a key that no file could have.
     """
+    return _offers(dump(experiment.model_copy(update={"swarm": {}})), fixed_keys_of(experiment))
+
+
+def fixed_keys_of(experiment: Experiment) -> tuple[str, ...]:
+    """Return the keys of `[swarm]`, and those of CHOICES that the file or `--set` gives."""
+    return (*experiment.swarm, *(key for key in CHOICES if _is_set(experiment, key)))
+
+
+@lru_cache(maxsize=64)
+def _offers(text: str, fixed_keys: tuple[str, ...]) -> Choices:
+    experiment = _load(text)
     pattern = stormed_pattern(experiment)
     if pattern is None:
-        return experiment
+        return {}
     _check_offers(experiment, pattern)
     subject = subject_of(experiment)
     rates = HIGH_RATES if set(subject.steps()["events"]) <= set(subject.leader_events()) else {}
     offered = {**CHOICES, **rates, **load_workload(subject.workload_kind).swarm, **pattern.swarm}
-    if experiment.workload.timeout > CLIENT_TIMEOUT_S:  # The network is slow.
-        del offered["workload.timeout"]
-    text = dump(experiment.model_copy(update={"swarm": {}}))
-    choices = {}
+    if (slowness := ceil(pilot_of(text).pace_s / MAX_PACE_OF_RATES_S)) > 1:
+        offered["workload.rate"] = [round(rate / slowness, 3) for rate in offered["workload.rate"]]
+    if timeout_factor(experiment) > 1:  # The offered times suit only a local network.
+        fixed_keys += ("workload.timeout", *(f"system.options.{name}" for name in subject.timeouts.seconds_by_option))
+
+    offers = {}
     for key, values in offered.items():
-        if not _is_set(experiment, key):
-            choices[key] = [value for value in values if _is_valid(text, _setting(key, value))]
-    valid = {key: values for key, values in choices.items() if values}
-    return experiment.model_copy(update={"swarm": valid | experiment.swarm})
+        is_open = key not in fixed_keys and not _is_set(experiment, key)
+        if is_open and (valid := [value for value in values if _is_valid(text, _setting(key, value))]):
+            offers[key] = valid
+    return offers
+
+
+def _pick(choices: Choices, random: Random) -> list[str]:
+    return [_setting(key, random.choice(values)) for key, values in choices.items()]
 
 
 def _check_offers(experiment: Experiment, pattern: Pattern) -> None:
@@ -98,7 +135,7 @@ def _check_offers(experiment: Experiment, pattern: Pattern) -> None:
     text = dump(plain.with_code(experiment.code))
     for key, values in pattern.swarm.items():
         if not _is_set(experiment, key) and not any(_is_valid(text, _setting(key, value)) for value in values):
-            raise BadInput(f'{pattern.name}: no value of "{key}" in Pattern.swarm is valid. Try one with --set.')
+            raise BadInput(f'{pattern.name}: no value of "{key}" in Pattern.swarm is valid.')
 
 
 def _is_set(experiment: Experiment, key: str) -> bool:

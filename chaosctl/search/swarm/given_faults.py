@@ -32,8 +32,11 @@ P_SAME_NODE = 0.5
 P_NARROW = 0.5
 
 
-def vary_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]:
-    """Yield some of the experiment's faults, each with a new strength, target and start."""
+def vary_faults(experiment: Experiment, random: Random, *, moves_crashes: bool = True) -> Iterator[FaultTable]:
+    """Yield some of the experiment's faults, each with a new strength, target and start.
+
+    Without `moves_crashes`, crashes stay as they are, so that no more nodes are down at once than in the file.
+    """
     faults = _choose_faults(experiment.faults, random)
     chosen_names = {fault.name or fault.kind for fault in faults}
     start_times = _StartTimes(experiment, random)
@@ -43,6 +46,9 @@ def vary_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]:
         target = random.choice(experiment.system.node_names())
 
     for fault in faults:
+        if fault.kind == "crash" and not moves_crashes and fault.after in (None, *chosen_names):
+            yield fault
+            continue
         changes = _draw_strength(fault, random)
 
         if fault.target == "random":

@@ -40,7 +40,7 @@ class Pilot(NamedTuple):
     events: list[str]
 
 
-@lru_cache(maxsize=16)
+@lru_cache(maxsize=64)
 def pilot_of(experiment_toml: str) -> Pilot:
     """Simulate the system of an experiment with a few partitions. Raises RunError if it does not start."""
     subject = subject_of(load(experiment_toml, catalogue()))
@@ -54,7 +54,7 @@ def pilot_of(experiment_toml: str) -> Pilot:
         "faults": faults,
         "duration": duration,
         "grace": "0s",
-        "workload.rate": 10,
+        "workload.rate": min(10, 20 / subject.default_grace_s),
         "expect": {},
         "highlight": [],
     }
@@ -64,7 +64,8 @@ def pilot_of(experiment_toml: str) -> Pilot:
 
     default_s = DEFAULT_PACE_S * timeout_factor(plan.experiment)
     takeovers_s = _takeovers_s(recording)
-    pace_s = median(takeovers_s or subject.timeouts.timeouts_s or [default_s])
+    timeouts_s = [each for each in subject.timeouts.timeouts_s if each < subject.default_grace_s]
+    pace_s = median(takeovers_s or timeouts_s or [default_s])
     events = sorted({row.event for row in recording.events if row.role != RUNNER})
     return Pilot(max(MIN_PACE_S, pace_s), bool(takeovers_s), dict(sorted(plan.subject.passed_points().items())), events)
 

@@ -11,7 +11,13 @@ import pytest
 
 from chaosctl.analysis.history import event_types
 from chaosctl.analysis.history.event_types import MalformedEventError, RecordedEvent
-from chaosctl.analysis.history.event_types.consensus import BecameLeader, LeaderClaim, LeaseRenewed, Voted
+from chaosctl.analysis.history.event_types.consensus import (
+    BecameLeader,
+    LeaderClaim,
+    LeaseRenewed,
+    MembersChanged,
+    Voted,
+)
 from chaosctl.analysis.history.event_types.transactions import Committed
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.metrics import measure_all
@@ -47,7 +53,7 @@ def test_a_metric_has_no_value_if_its_events_are_malformed(token, is_measured):
 def test_patterns_emit_every_field_that_is_read():
     """Otherwise, renaming an event or a field in a pattern would silently disable a check."""
     emitted_types = _emitted_types()
-    for reader in _reader_types():
+    for reader in set(_reader_types()) - {MembersChanged}:  # No built-in pattern changes its members.
         writers = [
             event_type
             for event_type in emitted_types

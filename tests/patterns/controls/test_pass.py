@@ -4,7 +4,6 @@ import pytest
 
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.search.seed_job import SeedJob, run_seed
-from chaosctl.search.swarm import with_choices
 from tests.mutants.hunt import aimed_schedules, soak_of
 from tests.mutants.mutant import failure_names, installed
 from tests.patterns.controls.table import CONTROLS
@@ -26,7 +25,7 @@ def test_control_passes_every_schedule_that_is_aimed_at_its_pattern(control, sim
 @pytest.mark.conformance
 @every_control
 def test_control_passes_a_soak(control):
-    text = dump(with_choices(soak_of(control.pattern)))
+    text = dump(soak_of(control.pattern))
     with installed(control):
         results = [run_seed(SeedJob(text, seed, swarm=True)) for seed in SEEDS]
     assert {result.verdict for result in results} <= {"pass", "unknown"}, [result.why for result in results]
