@@ -81,3 +81,31 @@ def test_broken_variant_fails_within_twenty_seeds(pattern, broken):
     experiment = soak_of(pattern, [f'system.broken="{broken}"'])
     text = dump(experiment)
     assert any(run_seed(SeedJob(text, seed, swarm=True)).verdict == "fail" for seed in range(20))
+
+
+def test_restarted_primary_refuses_no_copy_of_a_write_that_it_has_done(simulate):
+    text = """
+    duration = "1500ms"
+    grace = "500ms"
+    system = { pattern = "primary-backup", nodes = 2 }
+    network.latency = "5ms"
+    disk.sync = "5ms"
+    workload.rate = 150
+    faults = [
+        { kind = "duplicate", from = "clients" },
+        { kind = "delay", from = "clients", amount = { random = ["0ms", "30ms"] } },
+        { kind = "crash", target = "n1", at = "200ms", every = "80ms", restart_after = "1ms" },
+    ]
+    """
+    assert simulate(text).verdict == "pass"
+
+
+def test_task_in_a_backlog_that_still_shrinks_is_not_lost():
+    """One worker does 50 tasks per second, and gets 300 in 2 s."""
+    text = """
+    duration = "1500ms"
+    grace = "500ms"
+    system = { pattern = "leader-workers", options = { work = "20ms" } }
+    workload = { rate = 150, timeout = "300ms" }
+    """
+    assert not run_seed(SeedJob(text, 1)).violated

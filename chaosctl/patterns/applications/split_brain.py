@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Pause, Variants, majority
+from chaosctl.node.pattern import ASYNCHRONY, AlwaysAnswering, Pattern, Pause, Variants, majority
 from chaosctl.node.requests import on_behalf_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.elections.bully import BullyOptions, Member
@@ -515,7 +515,8 @@ SPLIT_BRAIN = Pattern(
     election_messages=("election", "answer", "coordinator"),
     grace=1.0,
     broken=Variants("chaosctl.patterns.applications.split_brain_broken:BROKEN"),
-    tolerates=(*CRASH_RECOVERY, "clock-drift", "clock-jump"),
+    # Not "duplicate-request": after a restart, a node may refuse the copy of a request that it had passed on.
+    tolerates=("crash-all", *ASYNCHRONY, "clock-drift", "clock-jump"),
     swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.tie_breaker": ["", "n1"]},
     quorum=majority,
 )

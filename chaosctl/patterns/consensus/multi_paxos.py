@@ -24,7 +24,7 @@ import msgspec
 
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import (
-    CRASH_RECOVERY,
+    ASYNCHRONY,
     AlwaysAnswering,
     Duration,
     Interval,
@@ -595,7 +595,8 @@ MULTI_PAXOS = Pattern(
     stepped_down_event="stepped_down",
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.multi_paxos_broken:BROKEN"),
-    tolerates=CRASH_RECOVERY,
+    # Not "duplicate-request": after a restart, a node may refuse the copy of a request that it had passed on.
+    tolerates=("crash-all", *ASYNCHRONY),
     swarm={
         "system.options.phase_1": [0, 0, 3],
         "system.options.snapshot": [0, 10],

@@ -21,7 +21,7 @@ import msgspec
 
 from chaosctl.node.event import LOG_ENTRY, Event
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import ASYNCHRONY, AlwaysAnswering, Pattern, Timeout, Variants, majority
 from chaosctl.patterns.consensus.state_machine import (
     NOOP,
     AskSlot,
@@ -433,7 +433,8 @@ RAFT = Pattern(
     election_messages=("request_pre_vote", "pre_vote", "request_vote", "vote"),
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.raft_broken:RAFT_BROKEN"),
-    tolerates=CRASH_RECOVERY,
+    # Not "duplicate-request": after a restart, a node may refuse the copy of a request that it had passed on.
+    tolerates=("crash-all", *ASYNCHRONY),
     swarm={
         "system.options.pre_vote": [True, False],
         "system.options.check_quorum": [True, False],

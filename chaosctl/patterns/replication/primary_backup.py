@@ -179,14 +179,15 @@ class Server(Role["PrimaryBackupOptions"]):
 
     async def on_write(self, write: Write) -> None:
         """Save the write here, then at the backup, then answer. So the primary is never behind its backup."""
-        if self.newest_view.primary != self.node_id:
-            await self.reply(write, await self.forward(write, WriteOk))
-            return
-        self.refuse_unless_leading()
+        # This comes first: to refuse a duplicate would tell the client that its write had no effect.
         client, number = request_id_of(write)
         last_request = self.entries.get(f"client/{client}")
         if last_request is not None and last_request.value >= number:
             return  # It was done before: here, or by an earlier primary, whose `client/` rows were copied too.
+        if self.newest_view.primary != self.node_id:
+            await self.reply(write, await self.forward(write, WriteOk))
+            return
+        self.refuse_unless_leading()
 
         view = self.view
         sequence = self.last_sequence + 1

@@ -23,6 +23,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
+from chaosctl.support.units import to_ns
 
 TaskId = str
 """The number of a task as text, because the keys of an audit's JSON object are text."""
@@ -83,7 +84,11 @@ def _report_lost_tasks(recording: Recording, audit: Call, missing: dict[TaskId, 
     why = f"Task {task} was accepted, but the final audit does not list it."
     finding = violated(why, event_evidence(proof, f"accepted task {task}"), listing, lost=len(missing))
     # No client has an answer, so the task may still be running. This fails only if it had enough time.
-    return overdue_in_final_read(recording, audit, proof.time, finding)
+    # That time starts anew with each task that workers still finish from a backlog, for which no client waits any more.
+    clients_gone_ns = recording.info.end_ns + to_ns(recording.info.timeout)
+    finished_ns = (event.time for event in events_of(recording, TaskFinished))
+    backlog_ns = [time_ns for time_ns in finished_ns if clients_gone_ns < time_ns <= audit.invoked.time]
+    return overdue_in_final_read(recording, audit, max([proof.time, *backlog_ns]), finding)
 
 
 class _CountedRun(NamedTuple):
