@@ -96,7 +96,7 @@ class EventReporter:
         event_id = f"{node_id}/{self._incarnation}/{self._event_count}"
         body = {"type": "event", "event": name, "role": role, "id": event_id, "fields": fields}
         if not durable:
-            self.report(body)
+            self.report(body | {"ahead_of_disk": True} if self._store.is_ahead_of_disk() else body)
             return
 
         line = self._encoder.encode_report(body | {"durable": True})

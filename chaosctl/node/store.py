@@ -80,6 +80,10 @@ class NodeStore:
         batch = _batch_of_last_write.get()
         return batch is not None and (batch is self._next_batch or batch is self._committing_batch)
 
+    def is_ahead_of_disk(self) -> bool:
+        """Return whether a crash now could lose any write."""
+        return bool(self._next_writes) or self._committing_batch is not None
+
     def unsynced_keys(self) -> list[str]:
         """Return the roles' keys that a crash is sure to lose now: no commit has begun to save their writes."""
         return [key for key in self._next_writes if not key.startswith("/")]

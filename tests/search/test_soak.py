@@ -89,12 +89,11 @@ def test_restarted_primary_refuses_no_copy_of_a_write_that_it_has_done(simulate)
     grace = "500ms"
     system = { pattern = "primary-backup", nodes = 2 }
     network.latency = "5ms"
-    disk.sync = "5ms"
-    workload.rate = 150
+    workload.rate = 250
     faults = [
         { kind = "duplicate", from = "clients" },
-        { kind = "delay", from = "clients", amount = { random = ["0ms", "30ms"] } },
-        { kind = "crash", target = "n1", at = "200ms", every = "80ms", restart_after = "1ms" },
+        { kind = "delay", from = "clients", amount = { random = ["0ms", "20ms"] } },
+        { kind = "crash", target = "n1", at = "200ms", every = "40ms", restart_after = "1ms" },
     ]
     """
     assert simulate(text).verdict == "pass"
@@ -109,3 +108,20 @@ def test_task_in_a_backlog_that_still_shrinks_is_not_lost():
     workload = { rate = 150, timeout = "300ms" }
     """
     assert not run_seed(SeedJob(text, 1)).violated
+
+
+def test_crash_may_lose_a_term_that_a_follower_has_only_seen(simulate):
+    """n3 misses two terms, and crashes before it has saved the second. Isolated again, it stands for the first."""
+    text = """
+    duration = "1500ms"
+    system = { pattern = "raft", options = { pre_vote = false, check_quorum = false } }
+    disk.sync = "5ms"
+    workload.rate = 20
+    faults = [
+        { kind = "crash", target = "n3", at = "400ms", restart_after = "400ms" },
+        { kind = "operator", command = "stand", target = ["n1", "n2"], at = "450ms", every = "60ms", count = 4 },
+        { kind = "crash", at = "800ms", when = { event = "leader_seen", node = "n3" }, restart_after = "1ms" },
+        { kind = "partition", shape = "isolate", target = "n3", at = "800ms", when = { event = "leader_seen" } },
+    ]
+    """
+    assert simulate(text).verdict == "pass"

@@ -101,6 +101,8 @@ class EventRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     """As in `MessageRow`."""
     durable: bool = False
     """Whether it describes a write that is on disk."""
+    ahead_of_disk: bool = False
+    """Whether its node had unsynced writes, so that a crash may undo what it describes."""
     fields: dict[str, Any] = {}
 
 

@@ -31,6 +31,7 @@ class EventReport(msgspec.Struct, tag_field="type", tag="event"):
     role: str = ""
     id: str = ""
     durable: bool = False
+    ahead_of_disk: bool = False
     fields: dict[str, Any] = {}
 
 
@@ -157,6 +158,7 @@ class NodeListener:
             cause=envelope.cause,
             timer=envelope.timer,
             durable=report.durable,
+            ahead_of_disk=report.ahead_of_disk,
             fields=report.fields,
         )
         self._journal.record(event)

@@ -81,17 +81,19 @@ class OneVoteATerm:
 class TermsGrow:
     """The term of a node never decreases, not even after a restart.
 
-    The fencing tokens of a lease count as terms. Each role of a node has its own terms.
+    The fencing tokens of a lease count as terms. Each role of a node has its own terms. A node may report that it
+    follows a leader before it has saved that term, and a crash may then lose it.
     """
 
     needs = (Reported("voted", "granted", "became_leader", "leader_seen"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         events = events_of(recording, Voted, Granted, BecameCandidate, BecameLeader, LeaderSeen)
+        unsaved = {row.id for row in node_events(recording, "leader_seen") if row.ahead_of_disk}
         for role in sorted({event.role for event in events}):
             role_events = [event for event in events if event.role == role]
             for own_events in group_by_node(role_events).values():
-                if violation := _find_falling_term(own_events):
+                if violation := _find_falling_term(own_events, unsaved):
                     return violation
         return passed("No node went back to an earlier term.", events=len(events))
 
@@ -199,12 +201,12 @@ class LeaderAgreed:
         return overdue(why, *evidence, since_ns=agreed_until_ns, waits_for=info.nodes)
 
 
-def _find_falling_term(events: list[TermEvent]) -> CheckResult | None:
+def _find_falling_term(events: list[TermEvent], unsaved: set[str]) -> CheckResult | None:
     """Find a decrease among one node's terms.
 
     A node reports a candidacy before the new term is on its disk. If it crashes as a candidate of term 5, it may
     rightly restart in term 4. So a candidacy is compared only with events of the same incarnation, that is, before the
-    next restart. The term of any other event is durable, and the node must never go below it.
+    next restart. So are the `unsaved` events. Any other term is durable, and the node must never go below it.
     """
     last_durable: TermEvent | None = None
     candidacy: TermEvent | None = None
@@ -215,7 +217,7 @@ def _find_falling_term(events: list[TermEvent]) -> CheckResult | None:
             if earlier and event.term < earlier.term:
                 why = f"{event.node} went back from term {earlier.term} to term {event.term}."
                 return violated(why, _term_evidence(earlier), _term_evidence(event))
-        if isinstance(event, BecameCandidate):
+        if isinstance(event, BecameCandidate) or event.id in unsaved:
             candidacy = event
         else:
             last_durable = event
