@@ -473,6 +473,8 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
             self.leased_until = self.now() + self.lease_duration()
             await self.store.sync("lease")  # Without a promise on disk, it would forget the lease in a crash.
             await self.reply(ask, LeaseGranted(ballot=ask.ballot, number=ask.number))
+        elif ask.ballot < self.promised:
+            await self.reply(ask, RefusedLog(promised=self.promised))
 
     def lease_duration(self) -> float:
         """Return for how long this acceptor keeps a lease: long enough even if its clock runs fast."""

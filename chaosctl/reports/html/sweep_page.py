@@ -39,7 +39,7 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
     else:
         examples = Table("Single run", heads=(), rows=list(runs.items()), note=WORST_RUN_NOTE)
     tables = [examples, _undecided_table(document), *_metric_tables(document)]
-    return render_search_page("sweep", header, tables)
+    return render_search_page("sweep", header, [*tables])
 
 
 def _failures_table(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table:
