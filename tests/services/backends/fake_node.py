@@ -66,7 +66,8 @@ async def running_node(disk, incarnation):
     store = NodeStore(host, 0.0, 0)
     sent_lines = []
     settings = Settings(events=True, incarnation=incarnation)
-    events = EventReporter(settings, MessageEncoder(NODE_ID, (NODE_ID,), incarnation), store, sent_lines.append)
+    encoder = MessageEncoder(NODE_ID, (NODE_ID,), incarnation, names_causes=True)
+    events = EventReporter(settings, encoder, store, sent_lines.append)
     points = PointTracker(host, [], lambda _: None, _fail_test, unsynced_keys=list)
 
     async with trio.open_nursery() as nursery:
