@@ -23,6 +23,7 @@ PRINTED_BY = COMMAND_FILES | {
     "analysis/importing/checking.py": "check",
     "analysis/importing/inference.py": "check",
     "analysis/importing/data_types.py": "check",
+    "cli/topics.py": "compare",  # Its options are parts of `compare` commands.
     "experiment/compose/services.py": "run validate sweep explore compare",
     "experiment/toml/diagnostics.py": "run validate sweep explore compare",
     "experiment/toml/overrides.py": "run validate sweep explore compare",
