@@ -126,6 +126,11 @@ class KnownRequest(Record, kw_only=True):
     """For a request that usually writes nothing: those that it causes if it overtakes the one before it."""
     neighbours: dict[str, str] = {}
     """The next requests that touch its data, each with why the two cannot be raced, or ""."""
+    unread_stores: dict[str, str] = {}
+    """The stores that it uses, that cannot be read and that have no effect, whether or not the file ignores them.
+
+    Each is named as in `expect.ignore`, with a clause that says why, such as "is a SQLite file".
+    """
 
     @property
     def reads(self) -> set[str]:
