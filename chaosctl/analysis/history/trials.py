@@ -55,7 +55,7 @@ class Answer(Record, kw_only=True):
 
     @property
     def is_refusal(self) -> bool:
-        return not self.is_error and self.status.startswith(("4", "refused"))
+        return not self.is_error and self.status.startswith(("4", "5", "refused"))
 
 
 class Sample(Record, kw_only=True):
@@ -251,6 +251,8 @@ class Trial(Record, kw_only=True):
     """How long a program waited for a stub, if it never gave up."""
     scenario_output: list[str] | None = None
     """Its last lines, if the scenario went on and failed, although it passes without the fault."""
+    has_scenario_timed_out: bool = False
+    """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
     outage: Outage | None = None
     messages: list[int] = []
     second_messages: list[int] = []

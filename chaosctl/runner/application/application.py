@@ -28,6 +28,7 @@ from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
 from chaosctl.analysis.verdict.machine import lost_to_delays_ns
 from chaosctl.experiment.model import Experiment
 from chaosctl.runner.application.queries import Queries
+from chaosctl.runner.application.waiting import Unfinished, wait_for_work
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.delays import Stall
@@ -178,30 +179,21 @@ class Application:
 
         The timeout starts again whenever an earlier request gets its outcome: the new ones may be behind a backlog.
         """
-        deadline_ns = self.clock.now_ns() + timeout_ns
         most_finished = 0
-        while True:
+
+        async def look() -> Unfinished | None:
+            nonlocal most_finished
             reading = await self.queries.read(with_pending=False)
             traces = self._make_traces(reading)
             self._record_vanished_effects(traces)
-            earlier_traces = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns < since_ns]
-            new_traces = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns >= since_ns]
-
-            finished_count = sum(trace.outcome is not None for trace in earlier_traces)
-            if finished_count > most_finished:
-                most_finished = finished_count
-                deadline_ns = self.clock.now_ns() + timeout_ns
-
-            working_operations = {trace.operation for trace in new_traces if trace.outcome is not None}
-            stuck = [
-                trace for trace in new_traces if trace.is_acknowledged and trace.operation not in working_operations
-            ]
+            earlier = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns < since_ns]
+            most_finished = max(most_finished, sum(trace.outcome is not None for trace in earlier))
+            stuck = _stuck_traces(traces, since_ns)
             problem = _describe_missing_effects(stuck[0], reading) if stuck else reading.error
-            if not problem:
-                return None
-            if self.clock.now_ns() >= deadline_ns:
-                return problem
-            await self.clock.sleep(READ_INTERVAL_NS)
+            return Unfinished(timeout_ns, most_finished, problem) if problem else None
+
+        unfinished = await wait_for_work(self.clock, look)
+        return unfinished.problem if unfinished else None
 
     def _record_vanished_effects(self, traces: list[Trace]) -> None:
         """Record the operations that have lost their outcome since the last call, so that the right fault is blamed."""
@@ -315,6 +307,13 @@ def contracts_of(experiment: Experiment) -> dict[str, Contract]:
             outcomes = {"": effects}  # A single outcome without a name.
         contracts[operation] = Contract(effects, exactly_once, outcomes, has_id_in_answer=bool(request.answer))
     return contracts
+
+
+def _stuck_traces(traces: list[Trace], since_ns: int) -> list[Trace]:
+    """Return the acknowledged requests since then, of each operation that has reached no outcome since then."""
+    new = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns >= since_ns]
+    working = {trace.operation for trace in new if trace.outcome is not None}
+    return [trace for trace in new if trace.is_acknowledged and trace.operation not in working]
 
 
 def _stalled(incomplete: list[Trace]) -> list[UnservedOperation]:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import trio
+from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned
 from chaosctl.analysis.history.records import Operation
@@ -38,6 +39,9 @@ SLOW_FACTOR = 5
 
 POLL_NS = 5 * NS_PER_MS
 
+_Place = tuple[str, int]
+"""The name of a request, and how many with that name its copy has sent, itself included."""
+
 
 @dataclass
 class _CopyLog:
@@ -46,6 +50,8 @@ class _CopyLog:
     sent: Counter[str] = field(default_factory=Counter)
     errors: list[str] = field(default_factory=list)
     """The requests that got a server error or no answer, each with what it got."""
+    outage_statuses: dict[_Place, int] = field(default_factory=dict)
+    """The statuses of those errors."""
     hang: str = ""
     """Why chaosctl has ended the copy, if it has."""
 
@@ -67,6 +73,8 @@ class Copies:
     """The requests, by name, that every copy of the warm-up has sent."""
     _usual_refusals: set[int] = field(default_factory=set)
     """The statuses 4xx that the warm-up has seen. Others count as failed: a 401 may mean that a database is down."""
+    _expected: dict[_Place, int] = field(default_factory=dict)
+    """The statuses such as 429 or 503 that the scenario asserts."""
     _max_length_s: float = float("inf")
 
     def join_load(self) -> None:
@@ -87,12 +95,29 @@ class Copies:
             since_ns = self.clock.now_ns()
             with closing(self._new_copy()) as copy:
                 log = await self._serve(copy, node, is_probe=False)
+                if number == 0 and copy.exit_status == 0 and await self._learn_expected(log, node):
+                    return await self.warm_up(nodes)
                 self._require_usable(copy, log, is_first=number == 0)
                 self._tell_health(copy, log, node, since_ns)
             self._usual_requests = self._usual_requests & log.sent if number else log.sent
         usual_s = (self.clock.now_ns() - since_ns) / NS_PER_S
         self._max_length_s = SLOW_FACTOR * usual_s + 2 * self.settings.timeout
         self.journal.event(ScenarioLearned, request_count=self._usual_requests.total())
+        return None
+
+    async def _learn_expected(self, log: _CopyLog, node: str) -> bool:
+        """Return whether a copy that passed has shown, for the first time, errors that the scenario expects.
+
+        It may also just ignore them. It expects one if it fails with a success in its place.
+        """
+        if self._expected:
+            return False
+        for place, status in log.outage_statuses.items():
+            with closing(self._new_copy()) as copy:
+                await self._serve(copy, node, is_probe=True, feigned_success=place)
+                if copy.exit_status:
+                    self._expected[place] = status
+        return bool(self._expected)
 
     def _require_usable(self, copy: Copy, log: _CopyLog, *, is_first: bool) -> None:
         if log.hang:
@@ -142,18 +167,21 @@ class Copies:
     def _new_copy(self) -> Copy:
         return Copy(self.settings.scenario or [], self.settings.folder, self.nursery)
 
-    async def _serve(self, copy: Copy, node: str, *, is_probe: bool) -> _CopyLog:
+    async def _serve(self, copy: Copy, node: str, *, is_probe: bool, feigned_success: _Place | None = None) -> _CopyLog:
         """Pass on each request at once, until the copy ends or hangs."""
         log = _CopyLog()
         refusals = sorted(self._usual_refusals) if self.journal.has_begun else None
 
-        async def pass_on(request: Request, *, is_extra: bool) -> None:
+        async def pass_on(request: Request, place: _Place, *, is_extra: bool) -> None:
+            request.expected = [self._expected[place]] if place in self._expected else []
             answer = await self.relay.send(request, node, is_probe=is_probe or is_extra, refusals=refusals)
-            if answer.response is None or answer.response.is_outage:
-                log.errors.append(f"{request.name} got {answer.status}")
+            response = answer.response
+            if response is None or (response.is_outage and response.status not in request.expected):
+                log.errors.append(f"{request.name} got {answer.text}")
+                log.outage_statuses |= {place: response.status} if response else {}
             elif answer.row.refused:
-                self._usual_refusals.add(answer.response.status)
-            request.respond(answer.response)
+                self._usual_refusals.add(response.status)
+            request.respond(replace(response, status=200) if response and place == feigned_success else response)
 
         with trio.move_on_after(self._max_length_s) as time_limit:
             async with trio.open_nursery() as requests:
@@ -161,7 +189,9 @@ class Copies:
                     request = copy.requests.popleft()
                     log.sent[request.name] += 1
                     is_extra = self.journal.has_begun and log.sent[request.name] > self._usual_requests[request.name]
-                    requests.start_soon(partial(pass_on, request, is_extra=is_extra))
+                    requests.start_soon(
+                        partial(pass_on, request, (request.name, log.sent[request.name]), is_extra=is_extra)
+                    )
                     if log.sent.total() > MAX_REQUESTS:
                         log.hang = f"it had not ended after {MAX_REQUESTS} requests"
         if time_limit.cancelled_caught:

@@ -4,6 +4,7 @@ The HTTP request of a scenario may be long, and may hold secrets that must stay 
 message only names a file with the request, and another one to which the adapter writes the response.
 """
 
+import time
 from itertools import count
 from typing import NamedTuple
 
@@ -27,6 +28,17 @@ class Reply(NamedTuple):
     """The status of HTTP, or "no answer". An operation of the file has "ok", "refused" or "error"."""
     row: Operation
     response: Response | None
+    is_cut_off: bool = False
+    """Whether chaosctl has stopped waiting for it."""
+
+    @property
+    def text(self) -> str:
+        return "no answer within workload.timeout" if self.is_cut_off else self.status
+
+    @property
+    def outage_status(self) -> int:
+        """Its status if that usually means an outage, as 429 and 503 do, or else 0."""
+        return self.response.status if self.response and self.response.is_outage else 0
 
     @property
     def is_error(self) -> bool:
@@ -37,7 +49,8 @@ class Reply(NamedTuple):
 class Relay:
     """Has the clients send each request, so that it is an operation of the history, and faults apply to it."""
 
-    def __init__(self, workload: ApplicationWorkload, clients: Clients, members: Members) -> None:
+    def __init__(self, workload: ApplicationWorkload, clients: Clients, members: Members, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
         self._workload = workload
         self._clients = clients
         self._members = members
@@ -59,17 +72,25 @@ class Relay:
         file = self._members.data_directory(node).with_name(name).absolute()
         response_file = file.with_suffix(".response")
         file.write_bytes(msgspec.msgpack.encode(request.http))
+        request.is_under_way, sent_s = True, time.monotonic()
         try:
-            extra = {"file": str(file), "response_file": str(response_file), "refusals": refusals}
+            extra = {
+                "file": str(file),
+                "response_file": str(response_file),
+                "refusals": refusals,
+                "expected": request.expected,
+            }
             invocation = self._workload.of_scenario(request.name, request.key, node, extra)
             row = await self._clients.complete(msgspec.structs.replace(invocation, probe=is_probe))
             # The adapter may have got a response that a fault has then kept from the client.
             has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))
+            request.is_cut_off = not has_response and time.monotonic() - sent_s >= self._timeout_s
             if not has_response:
-                return Reply("no answer", row, None)
+                return Reply("no answer", row, None, request.is_cut_off)
             response = msgspec.msgpack.decode(response_file.read_bytes(), type=Response)
             return Reply(str(response.status), row, response)
         finally:
+            request.is_under_way = False
             file.unlink()
             response_file.unlink(missing_ok=True)
 

@@ -53,7 +53,7 @@ class OwnRequestsDeployment(ServiceDeployment):
         )
         assert isinstance(parts.workload, ApplicationWorkload), "`has_own_requests` means this workload"
         self._workload = parts.workload
-        self.relay = Relay(self._workload, parts.clients, parts.members)
+        self.relay = Relay(self._workload, parts.clients, parts.members, parts.experiment.workload.timeout)
         parts.clients.on_outcome.append(self.application.saw_outcome)
         self.recovery.after_each_fault.append(self.application.wait_for_new_effects)
         if "no-durability" not in parts.experiment.expect.promises:  # Otherwise a restart may lose work.

@@ -2,7 +2,8 @@
 
 Each has these steps:
 
-1. Take a new copy of the scenario up to the request that the trial names.
+1. Restart the programs if the last fault may have silenced a replica (`replicas.py`).
+   Take a new copy of the scenario up to the request that the trial names.
 2. Send that request into the fault. After an error, the client tries again. In a race, the message is held while a
    second request runs (`injection.py`).
 3. Wait for the work (`late_work.py`).
@@ -30,12 +31,14 @@ from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.recovery import Recovery
+from chaosctl.runner.trials.background import Background
 from chaosctl.runner.trials.changes import ChangeWatcher
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.injection import Injection
 from chaosctl.runner.trials.late_work import LateWork
 from chaosctl.runner.trials.playback import Diverged, Step
 from chaosctl.runner.trials.probes import Probes, needs_probes
+from chaosctl.runner.trials.replicas import Replicas
 from chaosctl.runner.trials.samples import SAMPLE_COUNT, Sampler, WaitingCopies
 from chaosctl.runner.trials.warm_up import MAX_OUTCOME_ATTEMPTS, WarmUpRun
 
@@ -80,13 +83,19 @@ class Trials:
     """Whether even a restart did not repair the application."""
     _passes_scenario: dict[tuple[object, ...], bool] = field(default_factory=dict)
     """Whether the scenario passes if these steps are sent in this way without a fault, as far as that was tried."""
+    _last_fault: tuple[Trial, int] | None = None
+    """The last trial whose fault has happened since a restart, and when that fault ended."""
+    _held_ns: int = 0
+    """How long the last trial has kept its scenario waiting."""
 
     async def run(self) -> None:
         journal, queue = self.application.journal, self.queue
         async with trio.open_nursery() as nursery:
             self._sampler = Sampler(self.application, self.watcher, self.client, nursery)
             self._judge = self._sampler.judge
-            warm_up = WarmUpRun(self._sampler, self._say)
+            self._background = Background(self._sampler)
+            self._replicas = Replicas(self._sampler, self._background.polls)
+            warm_up = WarmUpRun(self._sampler, self._background, self._say)
             await warm_up.discover_steps()
             if queue:
                 queue.is_up(None)
@@ -126,6 +135,9 @@ class Trials:
 
     async def _try(self, fault: FaultTable, known_causes: set[str]) -> Trial:
         """Take the steps of a trial once."""
+        if self._last_fault and not await self._replicas.work_after(*self._last_fault):
+            await self._renew_programs()
+        self._last_fault = None
         self.client.forget_messages()
         race = fault.race if isinstance(fault, Delay) else None
         table = fault.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name"}, warnings=False)
@@ -144,8 +156,8 @@ class Trials:
             trial.missed = str(error)
             await self._probe(trial, known_causes)
 
-        if trial.scenario_output is not None and not await self._is_scenario_right(steps, trial):
-            trial.scenario_output = None
+        await self._check_scenario_failure(trial, steps)
+        await self._rule_out_timers(trial)
         if (symptom := self._judge.judge(trial).symptom) and not trial.is_cut_short and not self._is_broken:
             await self._recheck(fault, trial, steps, symptom)
         return trial
@@ -176,8 +188,15 @@ class Trials:
         # Some clients give up only at their first reconnection, as in celery#8030. So an outage meets new programs.
         length = fault.length()
         if fault.kind == "crash" and length and length.high >= OUTAGE_S and self.queue:
-            await self.recovery.restart_programs()
-            await self._probe(Trial(name="", requests=[], missed="restart"), set())
+            await self._renew_programs()
+
+    async def _renew_programs(self) -> None:
+        """Restart the programs. Wait until they work, and have done the jobs that the old ones held."""
+        self._last_fault = None
+        await self.recovery.restart_programs()
+        restart = Trial(name="", requests=[], missed="restart")
+        await self._probe(restart, set())
+        await Probes(self._sampler, restart, self._say).let_backlog_drain()
 
     def _orders(self, steps: list[Step], race: Race | None) -> list[tuple[Sequence[Step], Race | None]]:
         """Return the ways to send requests one after the other, whose samples a trial needs."""
@@ -189,31 +208,59 @@ class Trials:
         return [] if is_like_once else [([steps[0], steps[0]], race or "twice")]
 
     async def _inject(self, fault: FaultTable, trial: Trial, copies: WaitingCopies, known_causes: set[str]) -> None:
+        clock = self.client.clock
+        since_ns = clock.now_ns()
         injection = Injection(trial, copies, self._sampler, self.schedule)
         await injection.run(fault)
-        if not trial.missed and not fault.extra_requests() and not trial.hung_s:
+        self._last_fault = None if trial.missed else (trial, clock.now_ns())
+        symptom = await self._wait_for_work(fault, injection, known_causes)
+
+        is_sent_once = (
+            len(trial.answers) == len(trial.requests) and trial.race != "twice" and not fault.extra_requests()
+        )
+        # The last reading must not judge them again.
+        if symptom or not (is_sent_once or copies.steps[0].is_idempotent):
+            self.application.judged_ids.update(trace.id for trace in trial.traces)
+        if not (symptom or trial.missed) and self._may_go_on(trial, copies.steps) and not fault.extra_requests():
+            self._held_ns = clock.now_ns() - since_ns
+            output = await copies.finish(injection.replies)
+            trial.scenario_output = output and list(map(self._sampler.redactor.redact_output, output))
+            trial.has_scenario_timed_out = copies.has_given_up
+
+    async def _wait_for_work(self, fault: FaultTable, injection: Injection, known_causes: set[str]) -> Symptom | None:
+        """Wait for the work of a trial, if its changes can be judged. Return what is wrong then."""
+        trial = injection.trial
+        if trial.missed or fault.extra_requests() or trial.hung_s:
+            await self.client.wait_for_quiet(injection.steps[0].quiet_ns)
+            symptom = await injection.read()
+        else:
             self.recovery.has_timed_out = False  # Each trial gets the whole examination.
             wait = LateWork(injection, self._sampler, known_causes).wait
             unserved = await self.recovery.find_outage(wait, self.recovery.work_timeout_ns)
             if unserved and unserved[0].is_required:
                 trial.outage = Outage(what=f"Until then, {unserved[0].error}.", did_restart_help=True, is_proven=True)
             symptom = self._judge.judge(trial).symptom
-        else:
-            await self.client.wait_for_quiet(copies.steps[0].quiet_ns)
-            symptom = await injection.read()
         if trial.pending or symptom:
             await self._sampler.backlog.reset()
+        return symptom
 
-        is_sent_once = (
-            len(trial.answers) == len(trial.requests) and trial.race != "twice" and not fault.extra_requests()
-        )
-        if symptom or not (
-            is_sent_once or copies.steps[0].is_idempotent
-        ):  # The last reading must not judge them again.
-            self.application.judged_ids.update(trace.id for trace in trial.traces)
-        if not (symptom or trial.missed) and self._may_go_on(trial, copies.steps) and not fault.extra_requests():
-            output = await copies.finish(injection.replies)
-            trial.scenario_output = output and list(map(self._sampler.redactor.redact_output, output))
+    async def _check_scenario_failure(self, trial: Trial, steps: list[Step]) -> None:
+        """Drop a failure of the scenario that needs no fault, but only our extra requests or our wait."""
+        if trial.scenario_output is None:
+            return
+        if not await self._is_scenario_right(steps, trial):
+            trial.scenario_output = None
+        elif not await self._sampler.passes_scenario(steps[:1], None, held_ns=self._held_ns):
+            trial.scenario_output, trial.has_scenario_timed_out = None, True
+
+    async def _rule_out_timers(self, trial: Trial) -> None:
+        """Test whether a slow timer has written what looks wrong, and record the warm-up again with the result."""
+        symptom = self._judge.judge(trial).symptom
+        if symptom and not self._is_broken and (ticks := self._background.untested_ticks(symptom.subjects)):
+            await self._renew_programs()
+            self._say("watching the idle application for timers")
+            await self._background.test_ticks(ticks)
+            self.application.journal.event(WarmedUp, warm_up=self._judge.warm_up)
 
     def _may_go_on(self, trial: Trial, steps: Sequence[Step]) -> bool:
         """Return whether the scenario has got answers that it expects, or that it gets in the other order."""

@@ -177,11 +177,8 @@ class Injection:
                 nursery.start_soon(send, SECOND)
                 await self._wait_for_second(replies, held_ns)
             during_hold = self._client.activity_since(held_ns)
-            has_overlapped = SECOND in replies or any(each.connection and each.is_delivered for each in during_hold)
-            # On a shared connection, a write of the second request cannot overtake the one that is held.
-            held = {each.connection for each in self._client.messages_since(self.since_ns) if each.hold}
-            stuck = [each for each in during_hold if each.connection in held and not (each.is_delivered or each.hold)]
-            has_overlapped &= all(each.is_answer for each in stuck)
+            held = [each for each in self._client.messages_since(self.since_ns) if each.hold]
+            has_overtaken = _has_overtaken(held, during_hold, is_answered=SECOND in replies)
             released_ns = self._clock.now_ns()
             is_released.set()
             self._schedule.end_hold(self._planned)
@@ -189,17 +186,11 @@ class Injection:
         self.replies = [replies[position] for position in sorted(replies)]
 
         later = self._client.activity_since(released_ns)
-        # Behind a held answer, the second request's read may have waited for the connection, and got it next.
-        is_answer_held = any(each.hold and each.is_answer for each in self._client.messages_since(self.since_ns))
-        has_overlapped |= is_answer_held and any(each.reads and not each.writes for each in later[:1])
-        if self._has_begun and not has_overlapped:
+        if self._has_begun and not (has_overtaken or _reads_next(held, later)):
             self.trial.missed = "the second request waited for the first, inside the program or on its connection"
             self.trial.is_serialized = True
         if SECOND in replies and replies[SECOND].row.time > released_ns:
-            # A pool may give the second request's connections to the first, but only after they are free again.
-            connections = {message.connection for message in during_hold if message.connection}
-            client = replies[SECOND].row.client
-            during_hold += [each for each in later if each.connection in connections or each.dest == client]
+            during_hold += _rest_of_second(during_hold, later, replies[SECOND])
         self.trial.second_messages = [message.id for message in during_hold[:MAX_RECORDED_MESSAGES]]
 
     async def _wait_for_second(self, replies: dict[int, Reply], since_ns: int) -> None:
@@ -225,3 +216,25 @@ class Injection:
 def _written_after_fault(activity: list[LabelledMessage]) -> list[str]:
     hit = next((position for position, message in enumerate(activity) if message.faults), len(activity))
     return sorted({table for message in activity[hit + 1 :] for table in message.writes})
+
+
+def _has_overtaken(held: list[LabelledMessage], during_hold: list[LabelledMessage], *, is_answered: bool) -> bool:
+    """Return whether the second request of a race has got anywhere. Ask before the release."""
+    has_run = is_answered or any(each.connection and each.is_delivered for each in during_hold)
+    # On a shared connection, a write of the second request cannot overtake the one that is held.
+    blocked = {each.connection for each in held}
+    stuck = [each for each in during_hold if each.connection in blocked and not (each.is_delivered or each.hold)]
+    return has_run and all(each.is_answer for each in stuck)
+
+
+def _reads_next(held: list[LabelledMessage], later: list[LabelledMessage]) -> bool:
+    """Behind a held answer, the second request's read may have waited for the connection, and got it next."""
+    return any(each.is_answer for each in held) and any(each.reads and not each.writes for each in later[:1])
+
+
+def _rest_of_second(
+    during_hold: list[LabelledMessage], later: list[LabelledMessage], reply: Reply
+) -> list[LabelledMessage]:
+    """Return the second request's messages after the release. The first gets its connections only when free."""
+    connections = {message.connection for message in during_hold if message.connection}
+    return [each for each in later if each.connection in connections or each.dest == reply.row.client]

@@ -5,21 +5,22 @@ nothing has changed for long enough. Work is *pending* if a queue has grown, or 
 
     so far                          long enough
     right, but work is pending      the `settle` time, because that work may repeat something
-    work is missing                 `expect.deadline`. Without one: `recovery_timeout` if work is pending or
-                                    the table is polled, and else the `settle` time
+    wrong, and work is pending      `recovery_timeout`: two unfinished jobs may look like a doubled one
+    work is missing                 `expect.deadline`. Without one: `recovery_timeout` if the table is polled,
+                                    and else the `settle` time
     wrong in another way            the `settle` time
 
 One bug often makes dozens of trials wait. So a search gives each cause that time only once.
 """
 
 from collections.abc import Iterator
+from functools import partial
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.analysis.trials.causes import suspect_of
 from chaosctl.analysis.trials.excuses import is_among
 from chaosctl.analysis.trials.judge import Symptom
-from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
-from chaosctl.analysis.verdict.machine import lost_to_delays_ns
+from chaosctl.runner.application.waiting import Unfinished, wait_for_work
 from chaosctl.runner.trials.injection import Injection
 from chaosctl.runner.trials.samples import AFTERMATH_NS, Sampler
 from chaosctl.support.units import NS_PER_S, to_ns
@@ -40,75 +41,84 @@ class LateWork:
         self._clock = sampler.client.clock
         self._expect = sampler.application.experiment.expect
         self._is_async = any(step.is_async for step in injection.steps)
+        self._symptom: Symptom | None = None
+        self._retried_ns = self._clock.now_ns()
 
     async def wait(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait as a `Wait` of `Recovery`, which fails if missing work is still pending."""
-        sampler, trial = self._sampler, self._trial
+        trial = self._trial
         self._known_causes.discard(self._cause)  # `Recovery` wants to wait longer.
-        start_ns = changed_ns = retried_ns = self._clock.now_ns()
-        while True:
-            earlier = self._state()
-            await sampler.client.wait_for_quiet(max(step.quiet_ns for step in self._injection.steps))
-            backlog = await sampler.backlog.read()  # First: work that ends between two queries then shows in one.
-            symptom = await self._injection.read()
-            backlog |= dict.fromkeys([] if self._expect.pending else sampler.judge.unfinished_jobs(trial, symptom), 1)
-            now_ns = self._clock.now_ns()
-            changed_ns = changed_ns if self._state() == earlier else now_ns
-            trial.pending = trial.unread or next(self._signs_of_pending_work(backlog, symptom), "")
-            if not symptom and not trial.pending:
-                return []
-
-            self._cause = f"{suspect_of(trial, symptom, sampler.judge.warm_up).cause}, " if symptom else ""
-            self._cause += ", ".join(backlog)
-            trial.is_cut_short = self._cause in self._known_causes
-            limit_ns = self._limit_ns(symptom, timeout_ns)
-            stalled_ns = lost_to_delays_ns(self._clock.stalls(), changed_ns, now_ns, MIN_DELAY_SHARE * limit_ns)
-            if now_ns - changed_ns >= limit_ns + min(stalled_ns, limit_ns) or now_ns - start_ns >= 2 * max(
-                limit_ns, timeout_ns
-            ):
-                break
-            if symptom and self._injection.may_retry and now_ns - retried_ns >= NS_PER_S:  # A lock may have expired.
-                retried_ns = now_ns
-                await self._injection.retry()
-            await self._clock.sleep(min(NS_PER_S // 2, AFTERMATH_NS // 2 + (now_ns - changed_ns) // 5))
-
+        if not await wait_for_work(self._clock, partial(self._look, timeout_ns), limit_ns=2 * timeout_ns):
+            return []
         self._known_causes.add(self._cause)
-        if symptom and symptom.may_heal and trial.pending and not trial.is_cut_short:
+        if self._is_work_missing and trial.pending and not trial.is_cut_short:
             return [UnservedOperation("The application", "a request completely", trial.pending)]
         return []
+
+    @property
+    def _is_work_missing(self) -> bool:
+        return self._symptom is not None and self._symptom.may_heal
+
+    async def _look(self, timeout_ns: int) -> Unfinished | None:
+        """Read the trial's changes, and note what is wrong or pending."""
+        sampler, trial = self._sampler, self._trial
+        await self._retry_if_due()
+        await sampler.client.wait_for_quiet(max(step.quiet_ns for step in self._injection.steps))
+        backlog = await sampler.backlog.read()  # First: work that ends between two queries then shows in one.
+        self._symptom = symptom = await self._injection.read()
+        backlog |= dict.fromkeys([] if self._expect.pending else sampler.judge.unfinished_jobs(trial, symptom), 1)
+        trial.pending = trial.unread or next(self._signs_of_pending_work(backlog), "")
+        if not symptom and not trial.pending:
+            return None
+
+        self._cause = f"{suspect_of(trial, symptom, sampler.judge.warm_up).cause}, " if symptom else ""
+        self._cause += ", ".join(backlog)
+        trial.is_cut_short = self._cause in self._known_causes
+        return Unfinished(self._patience_ns(timeout_ns), self._state())
+
+    async def _retry_if_due(self) -> None:
+        """Send a failed request again once per second, because a lock may have expired."""
+        if self._symptom and self._injection.may_retry and self._clock.now_ns() - self._retried_ns >= NS_PER_S:
+            self._retried_ns = self._clock.now_ns()
+            await self._injection.retry()
 
     def _state(self) -> object:
         changes = self._sampler.judge.own(self._trial.changes, frozenset(self._trial.requests))
         return [change for change in changes if not change.expires], self._trial.traces
 
-    def _limit_ns(self, symptom: Symptom | None, timeout_ns: int) -> int:
+    def _patience_ns(self, timeout_ns: int) -> int:
+        """Return what is long enough, by the table above."""
         settle_ns = self._sampler.application.settle_ns
         if self._trial.is_cut_short:
             return self._sampler.work_pause_ns + AFTERMATH_NS if self._is_async else AFTERMATH_NS
-        if not symptom or not symptom.may_heal:
-            return timeout_ns if self._trial.pending and self._expect.pending else settle_ns
-        if self._expect.deadline:
+        if self._is_work_missing and self._expect.deadline:
             return to_ns(self._expect.deadline)
-        if self._expect.pending:
-            return timeout_ns if self._trial.pending else settle_ns
-        # A sweeper may finish what a request has left, although that request never needs it without a fault.
-        warm_up = self._sampler.judge.warm_up
-        if self._trial.pending or (
-            not self._trial.race and any(is_among(each, warm_up.polled) for each in symptom.subjects)
-        ):
+        if self._trial.pending and (self._symptom or self._expect.pending):
             return timeout_ns
-        return UNDECLARED_SETTLE_FACTOR * settle_ns if self._is_async or warm_up.polls else settle_ns
+        if not self._is_work_missing or self._expect.pending:
+            return settle_ns
+        if self._may_be_swept():
+            return timeout_ns
+        has_background = self._is_async or self._sampler.judge.warm_up.polls
+        return UNDECLARED_SETTLE_FACTOR * settle_ns if has_background else settle_ns
 
-    def _signs_of_pending_work(self, backlog: dict[str, float], symptom: Symptom | None) -> Iterator[str]:
-        if symptom and symptom.may_heal and self._expect.deadline:
+    def _may_be_swept(self) -> bool:
+        """A sweeper may finish what a request has left, although that request never needs it without a fault."""
+        tables = self._symptom.subjects if self._symptom and not self._trial.race else []
+        return any(is_among(table, self._sampler.judge.warm_up.polled) for table in tables)
+
+    def _signs_of_pending_work(self, backlog: dict[str, float]) -> Iterator[str]:
+        if self._is_work_missing and self._expect.deadline:
             return  # After the deadline, work is lost even if it is pending.
         if backlog:
             yield "work is pending ({})".format(", ".join(f"{size:g} in {name}" for name, size in backlog.items()))
-        if symptom and symptom.may_heal and self._is_async and not self._expect.pending:
-            # A program that uses a database or a broker is taken to keep its work there.
-            warm_up = self._sampler.judge.warm_up
-            readable = {name for name, service in warm_up.services.items() if service.is_readable}
-            readable |= {caller for caller, callee in warm_up.links if callee in readable}
-            for kind in (kind for step in self._injection.steps for kind in step.commits if kind.is_request):
-                if kind.dest not in readable and warm_up.role_of(kind.dest) != "stub":
-                    yield f"chaosctl cannot see what is pending in {kind.dest}"
+        if self._is_work_missing and self._is_async and not self._expect.pending:
+            yield from (f"chaosctl cannot see what is pending in {name}" for name in self._unreadable_services())
+
+    def _unreadable_services(self) -> list[str]:
+        """Return those to which the requests commit. A program with a database or a broker keeps its work there."""
+        warm_up = self._sampler.judge.warm_up
+        readable = {name for name, service in warm_up.services.items() if service.is_readable}
+        readable |= {caller for caller, callee in warm_up.links if callee in readable}
+        used = [kind.dest for step in self._injection.steps for kind in step.commits if kind.is_request]
+        return [name for name in used if name not in readable and warm_up.role_of(name) != "stub"]

@@ -6,6 +6,7 @@ the file is a scenario with one step and no command.
 
 from contextlib import suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from itertools import takewhile
 from uuid import uuid4
 
@@ -45,12 +46,29 @@ class Step:
     """The lasting changes that it usually asks for or gets confirmed, in their order."""
     work: list[MessageKind] = field(default_factory=list)
     """The `commits` whose results a trial can see, and so waits for. A job that only fills a search index is none."""
-    is_async: bool = False
-    """Whether some of that work is done after its answer, or in a worker."""
+    background_work: list[MessageKind] = field(default_factory=list)
+    """The part of that work which is done after its answer, or in a worker."""
+    outage_status: int = 0
+    """A status such as 429 or 503, if it always gets that in copies that pass."""
     quiet_ns: int = 0
     """The silence after which it is over, once that work is done."""
     templates: dict["Step", Template] = field(default_factory=dict)
     """How to send later steps before this one is answered."""
+
+    @property
+    def is_async(self) -> bool:
+        return bool(self.background_work)
+
+    @property
+    def is_last(self) -> bool:
+        """If so, the scenario can have its answer at once. Otherwise it would only wait for the next one instead."""
+        return self is self.scenario.steps[-1]
+
+    @property
+    def expected_statuses(self) -> list[int]:
+        """The statuses that are no outage here. A limit that the scenario tests may also meet an earlier step."""
+        limits = [step for step in self.scenario.steps if step.outage_status == HTTPStatus.TOO_MANY_REQUESTS]
+        return [step.outage_status for step in (self, *limits) if step.outage_status]
 
 
 @dataclass(eq=False)
@@ -108,7 +126,7 @@ class Playback:
             group = len(steps)
             for each in requests:
                 steps.append(Step(self._scenario, each.name, len(steps), group, each.is_safe, each.is_idempotent))
-                await self.pass_on(each, None)
+                steps[-1].outage_status = (await self.pass_on(each, None)).outage_status
         return steps
 
     async def go_to(self, target: Step, *, work_timeout_ns: int = 0) -> Request:
@@ -120,7 +138,7 @@ class Playback:
             if request := await self.take(step):
                 reply = await self.pass_on(request, step, work_timeout_ns=work_timeout_ns)
                 if reply.status != step.status and (reply.is_error or not step.is_safe):
-                    raise Diverged(f"{step.name} got {reply.status}", is_refusal=reply.row.refused)
+                    raise Diverged(f"{step.name} got {reply.text}", is_refusal=reply.row.refused)
         if request := await self.take(target):
             return request
         raise Diverged(f"the scenario did not get as far as {target.name}")
@@ -143,7 +161,7 @@ class Playback:
             await self.pass_on_the_rest()
         if self.copy is None or (raced and raced[0] not in self.requests):
             return True
-        return self.copy.exit_status == 0 or self.has_met_error or self.copy.has_given_up
+        return self.copy.exit_status == 0 or self.has_met_error or bool(self.copy.abandoned_request)
 
     async def pass_on_the_rest(self) -> list[Request]:
         """Pass on whatever comes until the scenario ends, and return that. Raises Diverged if it hangs."""
@@ -164,6 +182,8 @@ class Playback:
             raise Diverged(f"it had not ended after {MAX_REQUESTS} requests")
         reply = await client.send(request, replica)
         self.has_met_error |= reply.is_error
+        if step and step.is_last:
+            request.respond(reply.response)
         if step and step.is_async and reply.status == step.status:
             await client.wait_for_messages(since_ns, step.work, work_timeout_ns)
             if work_timeout_ns and (missing := client.missing_since(since_ns, step.work)):
@@ -198,6 +218,7 @@ class Playback:
             if step not in self.requests and (request := next(fitting, None)):
                 copy.requests.remove(request)
                 self.requests[step] = request
+                request.expected = step.expected_statuses
                 if not has_label(request.name, step.label):
                     step.label = common_label(step.label, request.name) or step.label
 

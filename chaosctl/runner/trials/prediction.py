@@ -57,28 +57,14 @@ Template = list[str | _Source | _Random]
 
 def learn(transcripts: Sequence[Transcript], step: int, later: int) -> Template | None:
     """Return how to make the request of step `later` once that of `step` has arrived, or None if that is impossible."""
-    tables = [_known_values(transcript, step) for transcript in transcripts]
-    sources = [
-        (_Source(name, encoding), [encode(table[name]) for table in tables])
-        for name in reversed(tables[0])  # Of equal values the latest: two counters may run side by side for a while.
-        if all(table.get(name) for table in tables) and len({table[name] for table in tables}) > 1
-        for encoding, encode in _ENCODINGS.items()
-    ]
-    sources.sort(key=lambda source: -len(source[1][0]))
+    sources = _sources(transcripts, step)
     texts = [_as_text(transcript.exchanges[later][0]) for transcript in transcripts]
     answers = [_answers_before(transcript, later) for transcript in transcripts]
     template: Template = []
     while any(texts) and len(texts[0]) < MAX_CHARS:
-        part: str | _Source | _Random
-        if found := next((source for source in sources if all(map(str.startswith, texts, source[1]))), None):
-            part, values = found
-        elif len({text[:1] for text in texts}) == 1:
-            part, values = texts[0][0], [texts[0][0]] * len(texts)
-        else:
-            values = [_RANDOM.findall(text[:200])[0] for text in texts]
-            if min(map(len, values)) < MIN_RANDOM_CHARS or any(map(str.__contains__, answers, values)):
-                return None
-            part = _Random(values)
+        if (found := _next_part(texts, sources, answers)) is None:
+            return None
+        part, values = found
         template.append(part)
         texts = [text[len(value) :] for text, value in zip(texts, values, strict=True)]
     return None if any(texts) else template
@@ -100,6 +86,33 @@ def predict(template: Template, transcript: Transcript, step: int) -> RelayedReq
     method, _, target = first_line.partition(" ")
     headers = {name: value for name, _, value in (line.partition(": ") for line in lines)}
     return RelayedRequest(method, target, headers, body.encode(errors="surrogateescape"))
+
+
+def _sources(transcripts: Sequence[Transcript], step: int) -> list[tuple[_Source, list[str]]]:
+    """Return all that is known at a step and differs between the copies, with its values, the longest first."""
+    tables = [_known_values(transcript, step) for transcript in transcripts]
+    sources = [
+        (_Source(name, encoding), [encode(table[name]) for table in tables])
+        for name in reversed(tables[0])  # Of equal values the latest: two counters may run side by side for a while.
+        if all(table.get(name) for table in tables) and len({table[name] for table in tables}) > 1
+        for encoding, encode in _ENCODINGS.items()
+    ]
+    sources.sort(key=lambda source: -len(source[1][0]))
+    return sources
+
+
+def _next_part(
+    texts: list[str], sources: list[tuple[_Source, list[str]]], answers: list[str]
+) -> tuple[str | _Source | _Random, list[str]] | None:
+    """Return the part with which all texts start, and its value in each. None if it may be from one of `answers`."""
+    if found := next((source for source in sources if all(map(str.startswith, texts, source[1]))), None):
+        return found
+    if len({text[:1] for text in texts}) == 1:
+        return texts[0][0], [texts[0][0]] * len(texts)
+    values = [_RANDOM.findall(text[:200])[0] for text in texts]
+    if min(map(len, values)) < MIN_RANDOM_CHARS or any(map(str.__contains__, answers, values)):
+        return None
+    return _Random(values), values
 
 
 def _as_text(request: RelayedRequest) -> str:

@@ -11,6 +11,7 @@ from contextlib import closing
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.analysis.history.trials import Outage, Trial
 from chaosctl.analysis.trials.judge import Judge
+from chaosctl.runner.application.waiting import Unfinished, wait_for_work
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.trials.playback import Diverged, Step
 from chaosctl.runner.trials.samples import Sampler
@@ -55,7 +56,7 @@ class Probes:
         if not unserved:
             return None
         did_restart_help = not await self._wait(recovery.work_timeout_ns)
-        await self._let_backlog_drain()
+        await self.let_backlog_drain()
         failure = unserved[0]
         what = f"{failure.node} did not serve {failure.kind}: {failure.error}."
         return Outage(what=what, did_restart_help=did_restart_help, is_proven=failure.is_required and not is_hasty)
@@ -73,16 +74,20 @@ class Probes:
                 work_timeout_ns = max(BACKOFF_NS, min(2 * work_timeout_ns, deadline_ns - self._clock.now_ns()))
             unserved = await self._send_round(work_timeout_ns)
         if not unserved:
-            await self._let_backlog_drain()
+            await self.let_backlog_drain()
         return unserved
 
-    async def _let_backlog_drain(self) -> None:
+    async def let_backlog_drain(self) -> None:
         """Wait for the work of earlier probes while it shrinks. It would count as a change of the next trial."""
         backlog = self._sampler.backlog
-        earlier_size = math.inf
-        while 0 < (size := sum((await backlog.read()).values())) < earlier_size:
-            earlier_size = size
-            await self._clock.sleep(self._client.wait_limit_ns)
+        least = math.inf
+
+        async def look() -> Unfinished | None:
+            nonlocal least
+            least = min(least, sum((await backlog.read()).values()))
+            return Unfinished(self._client.wait_limit_ns, least) if least else None
+
+        await wait_for_work(self._clock, look)
         await self._client.wait_for_quiet(self._sampler.work_pause_ns)
         await backlog.reset()
 
@@ -105,7 +110,7 @@ class Probes:
             request = await playback.go_to(step, work_timeout_ns=work_timeout_ns)
             reply = await playback.pass_on(request, step, replica, work_timeout_ns=work_timeout_ns)
         if self._sampler.judge.has_failed(step.name, self._sampler.answer_of(reply)):
-            raise Diverged(f"{step.name} got {reply.status} from {reply.row.node}", is_refusal=reply.row.refused)
+            raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)
 
 
 def _services_hit(trial: Trial) -> set[str]:

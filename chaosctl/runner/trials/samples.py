@@ -22,6 +22,7 @@ from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.queries import Backlog
 from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.application.scenario import Request
+from chaosctl.runner.application.waiting import Unfinished, wait_for_work
 from chaosctl.runner.trials.changes import ChangeWatcher
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.playback import Diverged, Playback, Scenario, Step
@@ -54,6 +55,11 @@ class WaitingCopies(NamedTuple):
     playbacks: list[Playback]
     steps: Sequence[Step]
     requests: list[Request]
+
+    @property
+    def has_given_up(self) -> bool:
+        """Whether a scenario has stopped waiting for an answer."""
+        return any(playback.copy and playback.copy.abandoned_request for playback in self.playbacks)
 
     async def finish(self, replies: Sequence[Reply]) -> list[str] | None:
         """Let the scenarios go on with these replies. Return the last output of one that fails by itself, or None."""
@@ -139,16 +145,25 @@ class Sampler:
         self.judge.samples.append(sample)
         self.application.journal.event(Sampled, sample=sample)
 
-    async def passes_scenario(self, steps: Sequence[Step], race: Race | None, *, is_overtaken: bool = False) -> bool:
-        """Return whether the scenario passes if these steps come one after the other, or the second one first."""
+    async def passes_scenario(
+        self, steps: Sequence[Step], race: Race | None, *, is_overtaken: bool = False, held_ns: int = 0
+    ) -> bool:
+        """Return whether the scenario passes if these steps come one after the other, or the second one first.
+
+        It gets their answers after `held_ns` at the earliest.
+        """
         order = -1 if is_overtaken else 1
         with suppress(Diverged):
             async with self.copies_at(steps, race) as copies:
+                due_ns = self._clock.now_ns() + held_ns
                 observation = await self.observe(steps[::order], copies.requests[::order])
-                return await copies.finish(observation.replies[::order]) is None
+                await self._clock.sleep_until(due_ns)
+                return await copies.finish(observation.replies[::order]) is None and not copies.has_given_up
         return False
 
-    async def observe(self, steps: Sequence[Step], requests: list[Request]) -> Observation:
+    async def observe(
+        self, steps: Sequence[Step], requests: list[Request], *, answers_at_once: bool = False
+    ) -> Observation:
         """Send requests one after the other, to one replica after the other, and wait for the work of each."""
         await self.client.wait_for_quiet()
         await self.watcher.begin({request.key for request in requests})
@@ -158,14 +173,9 @@ class Sampler:
         for replica, (step, request) in enumerate(zip(steps, requests, strict=True)):
             sent_ns = self._clock.now_ns()
             replies.append(await self.client.send(request, replica))
-            if step.quiet_ns and len(steps) == 1:  # An earlier sample has shown what to wait for.
-                await self.client.wait_for_messages(sent_ns, step.work)
-                await self.client.wait_for_quiet(step.quiet_ns)
-            else:
-                await self.client.wait_for_quiet()
-                has_committed = any(message.commits for message in self.client.activity_since(sent_ns))
-                if (has_committed or not step.is_safe) and any(each.is_async or not each.quiet_ns for each in steps):
-                    await self.client.wait_for_quiet(self.work_pause_ns)
+            if answers_at_once:
+                request.respond(replies[0].response)
+            await self._wait_for_messages(step, steps, sent_ns)
             changes.append(await self._changes_after_declared_work(known_ids))
 
         traces = self.new_traces(known_ids)
@@ -175,16 +185,31 @@ class Sampler:
         messages = self.client.messages_since(since_ns)
         return Observation(replies, changes[-1], first_changes, messages, traces[0].outcome if traces else None)
 
+    async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int) -> None:
+        """Wait until one of the steps of a sample causes no more messages."""
+        client = self.client
+        if step.quiet_ns and len(steps) == 1:  # An earlier sample has shown what to wait for.
+            await client.wait_for_messages(sent_ns, step.work)
+            await client.wait_for_quiet(step.quiet_ns)
+            return
+        await client.wait_for_quiet()
+        has_committed = any(message.commits for message in client.activity_since(sent_ns))
+        if (has_committed or not step.is_safe) and any(each.is_async or not each.quiet_ns for each in steps):
+            await client.wait_for_quiet(self.work_pause_ns)
+
     async def _changes_after_declared_work(self, known_ids: set[str]) -> list[Change]:
         """Wait until new IDs have their effects, and the queries of `[expect.pending]` count nothing new."""
-        deadline_ns = self._clock.now_ns() + self.application.timeout_ns
-        while True:
+        changes: list[Change] = []
+
+        async def look() -> Unfinished | None:
+            nonlocal changes
             is_pending = self.application.experiment.expect.pending and await self.backlog.read()
             changes = await self.watcher.read()
             is_done = not is_pending and not any(trace.is_incomplete for trace in self.new_traces(known_ids))
-            if (is_done and not self.watcher.error) or self._clock.now_ns() >= deadline_ns:
-                return changes
-            await self._clock.sleep(AFTERMATH_NS // 2)
+            return None if is_done and not self.watcher.error else Unfinished(self.application.timeout_ns)
+
+        await wait_for_work(self._clock, look)
+        return changes
 
     def new_traces(self, known_ids: set[str]) -> list[Trace]:
         """Return the traces of the other IDs, as of the last reading of the effects."""
@@ -220,4 +245,4 @@ def _predicted(playback: Playback, first: Step, later: Step) -> Request:
     http = template and predict(template, playback.transcript(), first.number)
     if not http:
         raise Diverged(f"{later.name} needs an answer that has not come by then")
-    return Request(later.label, playback.id, http, is_idempotent=later.is_idempotent)
+    return Request(later.label, playback.id, http, is_idempotent=later.is_idempotent, expected=later.expected_statuses)

@@ -3,7 +3,7 @@
 1. Run each scenario once. That shows its steps, and fills pools and caches.
 2. Watch the idle application. What it changes and sends by itself, such as a heartbeat or a poll, is ignored later.
 3. Run each scenario three more times, and take a sample of every step. The writes that all its samples have in common
-   are its *work*, which trials wait for.
+   are its *work*, which trials wait for, unless they also come without a request (`background.py`).
 4. Learn which neighbouring requests can be sent at the same time (`prediction.py`).
 """
 
@@ -11,28 +11,24 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
-from itertools import pairwise
+from http import HTTPStatus
 
 from chaosctl.analysis.history.trials import KnownEffect, KnownRequest, KnownService, UsualMessage, WarmUp
+from chaosctl.analysis.trials.excuses import is_among
 from chaosctl.experiment.model import EffectQuery
 from chaosctl.experiment.services.workloads import why_it_forgets
-from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.runner.trials.client import QUIET_NS, MessageKind
+from chaosctl.faults.network.labelled import LabelledMessage, common_label
+from chaosctl.runner.trials.background import IDLE_NS, PAUSE_FACTOR, Background, longest_pause_ns
+from chaosctl.runner.trials.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKind
 from chaosctl.runner.trials.playback import Diverged, Scenario, Step
 from chaosctl.runner.trials.prediction import Transcript, learn
-from chaosctl.runner.trials.samples import AFTERMATH_NS, MIN_WORK_PAUSE_NS, SAMPLE_COUNT, Observation, Sampler
+from chaosctl.runner.trials.samples import AFTERMATH_NS, SAMPLE_COUNT, Observation, Sampler
 from chaosctl.runner.trials.usual_messages import unreachable_writes, usual_messages
 from chaosctl.services.traffic.labels import mask_name
-from chaosctl.support.errors import RunError
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
-IDLE_NS = 2200 * NS_PER_MS
-"""How long the idle application is watched: two rounds of a poll that runs once a second."""
-
-MAX_IDLE_WATCHES = 4
-
-PAUSE_FACTOR = 1.5
-"""A silence counts as the end of the work if it is this much longer than any that was seen during work."""
+MAX_TICK_WATCH_NS = 10 * NS_PER_S
+"""A slower timer hardly falls into every sample of a step."""
 
 MAX_OUTCOME_ATTEMPTS = 30
 """If one request in five has a certain outcome, this many requests find it with a probability of 99.9 %."""
@@ -44,14 +40,15 @@ NEIGHBOURS = 2
 class WarmUpRun:
     """Fills in the sampler's steps, and what its judge and its client know. `say` shows what it waits for."""
 
-    def __init__(self, sampler: Sampler, say: Callable[[str], None]) -> None:
+    def __init__(self, sampler: Sampler, background: Background, say: Callable[[str], None]) -> None:
+        self._background = background
         self._sampler = sampler
         self._client = sampler.client
-        self._clock = sampler.client.clock
         self._say = say
         self._warm_up = sampler.judge.warm_up
         self._observations: defaultdict[Step, list[Observation]] = defaultdict(list)
         self._transcripts: list[Transcript] = []
+        self._kinds_of_first_run: set[MessageKind] = set()
 
     async def discover_steps(self) -> None:
         """Run each scenario once. Raises RunError if one is not usable."""
@@ -72,12 +69,14 @@ class WarmUpRun:
         """Take the other steps, and return the result. Raises RunError if a scenario is not usable."""
         sampler, warm_up = self._sampler, self._warm_up
         self._say("watching the idle application")
-        await self._watch_idle()
+        await self._background.watch_first()
+        self._kinds_of_first_run = self._kinds(self._client.messages_since(0))
         await sampler.backlog.reset()
         for number in range(1, SAMPLE_COUNT + 1):
             self._say(f"taking samples without a fault, {number} of {SAMPLE_COUNT}")
             for scenario in sampler.scenarios:
                 await self._sample_whole(scenario)
+        await self._rule_out_timers()
         await sampler.backlog.learn_logs()
 
         _name_steps(sampler.steps())
@@ -102,9 +101,9 @@ class WarmUpRun:
             try:
                 for step in scenario.steps:
                     if request := await playback.take(step):
-                        observation = await self._sampler.observe([step], [request])
+                        observation = await self._sampler.observe([step], [request], answers_at_once=step.is_last)
                         request.respond(observation.replies[0].response)
-                        self._learn_work(step, observation)
+                        self._add_sample(step, observation)
                 rest = await playback.pass_on_the_rest()
             except Diverged as error:
                 assert playback.copy, "only a command can hang"
@@ -118,45 +117,126 @@ class WarmUpRun:
                 scenario.steps = [step for step in scenario.steps if step not in left_out]
                 self._transcripts.append(playback.transcript())
 
-    def _learn_work(self, step: Step, observation: Observation) -> None:
-        """Update what the samples of a step say about its work."""
-        client = self._client
+    def _add_sample(self, step: Step, observation: Observation) -> None:
         observations = self._observations[step]
         observations.append(observation)
-        client.learn_labels(observations[0].messages, observation.messages)
-        activities = [client.without_background(each.messages) for each in observations]
-        commits = [[client.kind_of(message) for message in each if message.commits] for each in activities]
+        self._client.learn_labels(observations[0].messages, observation.messages)
         step.status = observation.replies[0].status
+        if observation.replies[0].outage_status != step.outage_status:
+            step.outage_status = 0
+        self._learn_work(step)
+
+    def _learn_work(self, step: Step) -> None:
+        """Update what the samples of a step say about its work."""
+        client, observations = self._client, self._observations[step]
+        caused = self._caused_messages(step)
+        commits = [[client.kind_of(message) for message in each if message.commits] for each in caused]
         step.commits = [kind for kind in dict.fromkeys(commits[0]) if all(kind in others for others in commits)]
-        step.work = [kind for kind in step.commits if self._is_visible(kind)]
-        step.is_async = any(self._works_in_background(step, each) for each in observations)
-        pause_ns = round(PAUSE_FACTOR * max(map(_longest_pause_ns, activities)))
+        visible = set().union(*map(self._visible_kinds, observations))
+        step.work = list(filter(visible.__contains__, step.commits))
+        detached = set().union(*map(self._detached_kinds, observations))
+        step.background_work = list(filter(detached.__contains__, step.work))
+        pause_ns = round(PAUSE_FACTOR * max(map(longest_pause_ns, caused)))
         step.quiet_ns = max(AFTERMATH_NS, pause_ns) if step.is_async else QUIET_NS
         if len(observations) > 1:  # One sample may have met a stall.
             client.raise_wait_limit(min(self._duration_ns(step, each) for each in observations))
 
-    def _is_visible(self, kind: MessageKind) -> bool:
-        """Return whether a commit may change something that trials compare, and not only a queue or a cache."""
-        if self._sampler.application.experiment.expect.effects:
-            return True
-        queues = self._sampler.application.queries.services_that_answer("backlog")
-        return kind.source not in queues and kind.dest not in queues
+    def _caused_messages(self, step: Step) -> list[list[LabelledMessage]]:
+        """Return the messages of each sample that have an ID, or have come every time and at least twice.
+
+        A sample that waited for any other would wait for the next tick of a timer, and so make it look like work.
+        """
+        activities = [self._client.without_background(each.messages) for each in self._observations[step]]
+        usual = set.intersection(*map(self._kinds, activities))
+        if len(activities) == 1:  # A label with `*` for a random word is known only after the second sample.
+            usual = set(filter(self._was_in_first_run, usual))
+        return [
+            [each for each in activity if each.ids or self._client.kind_of(each) in usual] for activity in activities
+        ]
+
+    def _was_in_first_run(self, kind: MessageKind) -> bool:
+        return any(kind[:2] == old[:2] and common_label(old.label, kind.label) for old in self._kinds_of_first_run)
+
+    def _visible_kinds(self, observation: Observation) -> set[MessageKind]:
+        """Return the messages that may change what trials compare. In Redis, that is a result and no passing job."""
+        application, client = self._sampler.application, self._client
+        queues = (
+            set() if application.experiment.expect.effects else set(application.queries.services_that_answer("backlog"))
+        )
+        keys = [change for change in observation.changes if change.store == "redis"]
+        lasting = {change.table.replace("{id}", "*") for change in keys if not change.expires}
+        has_key_with_id = any("{id}" in change.table for change in keys)
+
+        def is_visible(message: LabelledMessage) -> bool:
+            if queues.isdisjoint(client.kind_of(message)[:2]):
+                return True
+            is_about_request = has_key_with_id and message.ids and message.writes
+            return bool(is_about_request or lasting.intersection(map(client.name_of, message.writes)))
+
+        return self._kinds(filter(is_visible, observation.messages))
+
+    def _kinds(self, messages: Iterable[LabelledMessage]) -> set[MessageKind]:
+        return set(map(self._client.kind_of, messages))
 
     def _duration_ns(self, step: Step, observation: Observation) -> int:
         """Return the time from a request to its answer, or to the end of its work."""
         work_ns = [each.time_ns for each in observation.messages if self._client.kind_of(each) in step.work]
         return max([observation.replies[0].row.time, *work_ns]) - observation.messages[0].time_ns
 
-    def _works_in_background(self, step: Step, observation: Observation) -> bool:
-        """Return whether some work comes after the answer, or from a program that nobody has called."""
+    def _detached_kinds(self, observation: Observation) -> set[MessageKind]:
+        """Return the messages that come after the answer, or from a program that nobody has called."""
         client = self._client
         activity = [(message, client.kind_of(message)) for message in client.without_background(observation.messages)]
         called = {kind.dest for each, kind in activity if not each.is_answer and not client.is_server(kind.source)}
-        for message, kind in activity:
-            caller = kind.dest if message.is_answer else kind.source
-            if kind in step.work and (message.time_ns > observation.replies[0].row.time or caller not in called):
-                return True
-        return False
+        return {
+            kind
+            for message, kind in activity
+            if message.time_ns > observation.replies[0].row.time
+            or (kind.dest if message.is_answer else kind.source) not in called
+        }
+
+    # Timers that the first watch has missed.
+
+    async def _rule_out_timers(self) -> None:
+        """Test whether the commits that nothing ties to a request also come without one."""
+        background, steps = self._background, self._sampler.steps()
+        tied = set().union(*map(self._tied_kinds, steps))
+        messages = [message for step in steps for each in self._observations[step] for message in each.messages]
+        written = background.possible_ticks(messages)
+        ticks = written.keys() - tied
+        for _ in range(2):  # The first may be late work of the last sample.
+            if not ticks:
+                return
+            self._say("watching the idle application for timers")
+            watch = await background.watch_for(ticks, max(map(self._longest_period_ns, ticks)))
+            ticks &= background.possible_ticks(watch.messages).keys()
+
+        # A timer that changes a table only after a request does that request's work.
+        served = set().union(*map(self._usual_tables, steps)) - {change.table for change in watch.changes}
+        ticks = {kind for kind in ticks if not any(is_among(table, written[kind]) for table in served)}
+        background.learn_timers(watch, ticks, tied)
+        self._client.wait_limit_ns = MIN_WAIT_LIMIT_NS
+        for step in steps:
+            self._learn_work(step)
+
+    def _tied_kinds(self, step: Step) -> set[MessageKind]:
+        """Return the messages that a step has caused before its answer, or with an ID, in every sample."""
+        tied = [
+            self._kinds(
+                message for message in each.messages if message.ids or message.time_ns <= each.replies[0].row.time
+            )
+            for each in self._observations[step]
+        ]
+        return set.intersection(*tied)
+
+    def _usual_tables(self, step: Step) -> set[str]:
+        return set.intersection(*({change.table for change in each.changes} for each in self._observations[step]))
+
+    def _longest_period_ns(self, kind: MessageKind) -> int:
+        """Return the time within which a message comes again, if a timer has sent it since the first sample."""
+        since_ns = min(samples[0].messages[0].time_ns for samples in self._observations.values() if samples)
+        seen = [each for each in self._client.messages_since(since_ns) if self._client.kind_of(each) == kind]
+        return min(MAX_TICK_WATCH_NS, round(PAUSE_FACTOR * (longest_pause_ns(seen) or IDLE_NS)))
 
     # What the plan and the judge need to know.
 
@@ -168,20 +248,10 @@ class WarmUpRun:
         """
         contract = self._sampler.application.contracts.get(step.scenario.operation or "")
         outcomes = list(contract.outcomes) if contract and len(contract.outcomes) > 1 else []
-        observations = self._observations[step]
-        counts = Counter(each.outcome for each in observations)
-        while any(counts[name] < SAMPLE_COUNT for name in outcomes) and len(observations) < MAX_OUTCOME_ATTEMPTS:
-            observations.append(await self._sampler.take([step], None))
-            counts[observations[-1].outcome] += 1
-        self._warm_up.notes += [
-            f'The outcome "{name}" of {step.name}, which {counts[name]} of {len(observations)} requests had without a '
-            "fault. To test its messages, let an operation cause it."
-            for name in outcomes
-            if counts[name] < SAMPLE_COUNT
-        ]
-        groups = [[each for each in observations if each.outcome == name] for name in outcomes]
+        if step.outage_status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            self._warm_up.notes.append(f"A success of {step.name}, which gets {step.status} without any fault.")
         messages: dict[str, UsualMessage] = {}
-        for group in [group for group in groups if len(group) >= SAMPLE_COUNT] or [observations]:
+        for group in await self._samples_by_outcome(step, outcomes):
             usual = usual_messages([_relevant_messages(step, each) for each in group], self._client)
             messages = {str(message): message for message in usual} | messages
             late = usual_messages([each.messages for each in group], self._client)
@@ -198,6 +268,22 @@ class WarmUpRun:
             has_outcomes=bool(outcomes),
             messages=list(messages.values()),
         )
+
+    async def _samples_by_outcome(self, step: Step, outcomes: list[str]) -> list[list[Observation]]:
+        """Take samples until each outcome has enough. Return those of each that has, or else all as one group."""
+        observations = self._observations[step]
+        counts = Counter(each.outcome for each in observations)
+        while any(counts[name] < SAMPLE_COUNT for name in outcomes) and len(observations) < MAX_OUTCOME_ATTEMPTS:
+            observations.append(await self._sampler.take([step], None))
+            counts[observations[-1].outcome] += 1
+        self._warm_up.notes += [
+            f'The outcome "{name}" of {step.name}, which {counts[name]} of {len(observations)} requests had without a '
+            "fault. To test its messages, let an operation cause it."
+            for name in outcomes
+            if counts[name] < SAMPLE_COUNT
+        ]
+        groups = [[each for each in observations if each.outcome == name] for name in outcomes]
+        return [group for group in groups if len(group) >= SAMPLE_COUNT] or [observations]
 
     async def _find_neighbours(self, scenario: Scenario) -> None:
         sizes = Counter(step.group for step in scenario.steps)
@@ -216,12 +302,18 @@ class WarmUpRun:
                 else:
                     request.neighbours[later.name] = "that request needs an answer which has not come by then"
                     continue
-                if not (later.commits and other.writes) and not other.messages_if_first and not later.is_safe:
-                    with suppress(Diverged):
-                        observation = await self._sampler.take([later, step], "together")
-                        answered_ns = observation.replies[0].row.time
-                        messages = [each for each in observation.messages if each.time_ns <= answered_ns]
-                        other.messages_if_first = usual_messages([messages], self._client)
+                await self._learn_overtaking(later, step)
+
+    async def _learn_overtaking(self, later: Step, step: Step) -> None:
+        """A request that usually writes nothing may do so if it comes first. Learn its messages then."""
+        request = self._warm_up.request(later.name)
+        if (later.commits and request.writes) or request.messages_if_first or later.is_safe:
+            return
+        with suppress(Diverged):
+            observation = await self._sampler.take([later, step], "together")
+            answered_ns = observation.replies[0].row.time
+            messages = [each for each in observation.messages if each.time_ns <= answered_ns]
+            request.messages_if_first = usual_messages([messages], self._client)
 
     def _describe_application(self) -> None:
         application, warm_up = self._sampler.application, self._warm_up
@@ -255,51 +347,6 @@ class WarmUpRun:
         stubs = [name for name, service in self._warm_up.services.items() if service.role == "stub"]
         return [effect.service] if effect.service in stubs else stubs if effect.command else []
 
-    # The idle application.
-
-    async def _watch_idle(self) -> None:
-        """Wait until the work of the first runs has ended, and learn what the application does by itself."""
-        sampler, client, warm_up = self._sampler, self._client, self._warm_up
-        services = client.system.services.values()
-        has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
-        settle_ns = sampler.application.settle_ns  # A worker's task may be silent for that long.
-        await self._clock.sleep(MIN_WORK_PAUSE_NS)
-        earlier_tables: set[str] | None = None
-        for _ in range(MAX_IDLE_WATCHES):
-            await sampler.watcher.begin(set())
-            since_ns = self._clock.now_ns()
-            await self._clock.sleep(max(IDLE_NS, settle_ns) if has_worker else IDLE_NS)
-            warm_up.idle_changes = sampler.redactor.redact(await sampler.watcher.read())
-            tables = {change.table for change in warm_up.idle_changes if change.store != "redis"}
-            idle_messages = client.messages_since(since_ns)
-            has_work = any(message.ids and message.commits for message in idle_messages)
-            if (not tables and not has_work) or tables == earlier_tables:
-                break
-            earlier_tables = tables
-        if sampler.watcher.error:
-            raise RunError(sampler.watcher.error)
-
-        client.background_kinds = set(map(client.kind_of, idle_messages))
-        warm_up.polls = sorted({(kind.source, kind.dest) for kind in client.background_kinds})
-        warm_up.polled = sorted({name for message in idle_messages for name in message.reads | message.writes})
-        pause_ns = max(self._work_pause_ns(), self._poll_pause_ns(idle_messages))
-        sampler.work_pause_ns = max(MIN_WORK_PAUSE_NS, round(PAUSE_FACTOR * pause_ns))
-        warm_up.work_pause_s = sampler.work_pause_ns / NS_PER_S
-
-    def _work_pause_ns(self) -> int:
-        """Return the longest silence in the work that went on after the last answer to a client."""
-        activity = self._client.activity_since(0)
-        answered_ns = max(message.time_ns for message in activity if not message.connection)  # Clients have none.
-        late_work_ns = [message.time_ns for message in activity if message.time_ns > answered_ns]
-        return max((end - start for start, end in pairwise([answered_ns, *late_work_ns])), default=0)
-
-    def _poll_pause_ns(self, idle_messages: list[LabelledMessage]) -> int:
-        """Return the interval of the slowest poll, up to `IDLE_NS`. One that was seen only once counts as that slow."""
-        polls: defaultdict[MessageKind, list[LabelledMessage]] = defaultdict(list)
-        for message in idle_messages:
-            polls[self._client.kind_of(message)].append(message)
-        return min(IDLE_NS, max((_longest_pause_ns(poll) or IDLE_NS for poll in polls.values()), default=0))
-
 
 def _name_steps(steps: list[Step]) -> None:
     label_counts: Counter[str] = Counter()
@@ -313,7 +360,3 @@ def _relevant_messages(step: Step, observation: Observation) -> list[LabelledMes
     """Return the messages at which a fault can change the result. Work that no trial can see is left out."""
     answered_ns = observation.replies[0].row.time
     return [message for message in observation.messages if step.is_async or message.time_ns <= answered_ns]
-
-
-def _longest_pause_ns(messages: Iterable[LabelledMessage]) -> int:
-    return max((later.time_ns - earlier.time_ns for earlier, later in pairwise(messages)), default=0)

@@ -163,7 +163,8 @@ class OwnOperations(Operations):
 def _relay(session: HttpSession, operation: Operation) -> str:
     """Send the request in the operation's `file`, which exists until the client gives up, and fill `response_file`.
 
-    `refusals` has the statuses that are a healthy "no", or is None for any 4xx. Files keep cookies out of logs.
+    `refusals` has the statuses that are a healthy "no", or is None for any 4xx. Those in `expected` are one
+    even if they usually mean an outage. Files keep cookies out of logs.
     """
     try:
         request = msgspec.msgpack.decode(Path(operation["file"]).read_bytes(), type=RelayedRequest)
@@ -175,6 +176,8 @@ def _relay(session: HttpSession, operation: Operation) -> str:
         raise Indeterminate(f"no answer: {error.__cause__}") from error
     if Path(operation["file"]).exists():
         Path(operation["response_file"]).write_bytes(msgspec.msgpack.encode(response))
+    if response.status in operation["expected"]:
+        raise Refused(f"status {response.status}", ErrorCode.PRECONDITION_FAILED)
     if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         raise Indeterminate(f"status {response.status}")
     if response.status >= HTTPStatus.BAD_REQUEST:
