@@ -174,7 +174,11 @@ def _check_run(folder: Path, overrides: list[str], *, write: bool) -> StoredRun:
 
     run = read_run(folder)
     experiment = recorded_experiment(run, overrides)
-    run.recording.info = replace(run.recording.info, ignored_changes=tuple(experiment.expect.ignore))
+    run.recording.info = replace(
+        run.recording.info,
+        ignored_changes=tuple(experiment.expect.ignore),
+        accepted_findings=tuple(experiment.expect.accept),
+    )
     subject = subject_of(experiment)
     metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)

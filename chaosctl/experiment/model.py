@@ -851,7 +851,7 @@ class ExpectTable(Table):
     ignore: list[str] = []
     """Tables, columns and stubs whose changes `explore` does not compare, such as `["audit_log", "user.last_*"]`."""
     accept: dict[str, str] = {}
-    """Known findings of `explore`, each with the reason to accept it. The report prints the line to copy."""
+    """Known findings and answered questions of `explore`, each with the reason. The report prints the line to copy."""
     thresholds: list[Threshold] = []
     """Bounds for metrics."""
     drawn_faults: bool = False

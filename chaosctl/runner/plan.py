@@ -110,6 +110,7 @@ class Plan:
             is_lossy=bool(experiment.network.loss) or any(link.loss for link in experiment.network.links),
             is_stepwise=experiment.stepwise,
             ignored_changes=tuple(experiment.expect.ignore),
+            accepted_findings=tuple(experiment.expect.accept),
             promises=experiment.expect.promises,
             is_closed_loop=experiment.is_closed_loop,
             is_scripted=bool(workload.script),

@@ -94,6 +94,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """Whether the nodes that serve clients have a database among `server_nodes`."""
     ignored_changes: tuple[str, ...] = ()
     """The patterns of `expect.ignore`."""
+    accepted_findings: tuple[str, ...] = ()
+    """The keys of `expect.accept`."""
 
     # The protocol.
     election_messages: tuple[str, ...] = ()

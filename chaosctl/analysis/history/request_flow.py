@@ -24,8 +24,8 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow, MessageRow
 from chaosctl.analysis.history.trials import Trial, TrialEnded
-from chaosctl.analysis.trials.excuses import bare_name
 from chaosctl.analysis.trials.judge import judge_trials
+from chaosctl.analysis.trials.normal import bare_name
 
 CLIENT = "client"
 

@@ -6,6 +6,7 @@ answers of the requests, and their *changes*: the rows, Redis keys, calls to stu
 afterwards.
 """
 
+import re
 from typing import Any, Literal
 
 import msgspec
@@ -17,9 +18,29 @@ from chaosctl.experiment.model import Race
 CLIENTS = "clients"
 """Takes the place of a service's name if a message comes from a client or goes to one."""
 
-Cell = float | str | None
+
+class Moment(msgspec.Struct, frozen=True, array_like=True):
+    """A time in a cell."""
+
+    at_s: float
+    """Since 1970."""
+    ahead_s: float
+    """From the start of the trial or sample."""
+
+    def __str__(self) -> str:
+        return TIME
+
+
+TIME = "<time>"
+"""Takes the place of a time inside a text."""
+
+Cell = float | str | Moment | None
 Store = Literal["effect", "call", "mail", "table", "redis"]
 """Where a change is. Those that tell a reader most come first."""
+
+_SQL_LABEL = re.compile(
+    r"(^|; )((SELECT|INSERT|UPDATE|DELETE|REPLACE|MERGE|TRUNCATE|CALL|COPY|COMMIT) [^/]|(SQL|DO|EXECUTE|LOAD|XA)\b)"
+)
 
 
 class Record(msgspec.Struct, kw_only=True, omit_defaults=True):
@@ -37,8 +58,20 @@ class Change(Record, kw_only=True):
     """The old and the new value of each column or JSON path that differs."""
     is_foreign: bool = False
     """Whether the row has the ID of an earlier request, and not that of this one."""
+    is_settled: bool = False
+    """For such a row: whether the work of that request was over before this one began."""
+    has_own_id: bool = False
+    newest_of: dict[str, list[str]] = {}
+    """For a number that has changed: the tables whose newest row has it as its key."""
     expires: bool = False
+    is_fleeting: bool = False
+    """Whether it expires so soon that a trial may outlast it."""
     idempotency_key: int = 0
+
+    def step_at(self, path: str) -> float:
+        """Return by how much a number has risen, from 0 if it is new. Other cells give 0."""
+        old, new = self.cells.get(path, (None, None))
+        return new - (old or 0) if isinstance(new, float) and isinstance(old, float | None) else 0
 
 
 class Answer(Record, kw_only=True):
@@ -68,6 +101,8 @@ class Sample(Record, kw_only=True):
     changes: list[Change] = []
     first_changes: list[Change] = []
     """For two different requests: the changes of the first alone."""
+    begins_series: bool = False
+    """Whether the programs were restarted for it, because a sample had differed after a fault."""
 
 
 class UsualMessage(Record, kw_only=True):
@@ -92,6 +127,11 @@ class UsualMessage(Record, kw_only=True):
     locks: bool = False
     is_refusable: bool = False
     """Whether a fault can answer it with a status."""
+
+    @property
+    def is_sql(self) -> bool:
+        """Whether it is a statement of SQL that may use a table."""
+        return bool(_SQL_LABEL.search(self.label))
 
     @property
     def caller(self) -> str:
@@ -238,6 +278,10 @@ class Trial(Record, kw_only=True):
     """Of each request that was sent, the retries included."""
     changes: list[Change] = []
     traces: list[TracedId] = []
+    sample_count: int = 0
+    """How many samples there were when it began."""
+    later_sample: Sample | None = None
+    """One that differed after the fault. It teaches nothing."""
     unread: str = ""
     """Why the changes could not be read."""
     pending: str = ""
@@ -257,6 +301,11 @@ class Trial(Record, kw_only=True):
     messages: list[int] = []
     second_messages: list[int] = []
     """The IDs of all its messages, and of those of the second request of a race."""
+
+    @property
+    def has_broken_something(self) -> bool:
+        """False if a message was only held or delayed, which justifies no retry."""
+        return self.fault.get("kind", "delay") != "delay" or bool(self.fault.get("hang"))
 
 
 class WarmedUp(RunnerEvent):

@@ -4,12 +4,20 @@ Whatever happens under a fault or in a race must also be possible without it, on
 atomicity and serializability as a user sees them. T. Warszawski and P. Bailis, "ACIDRain" (SIGMOD 2017), found 22
 violations of it in 12 shops.
 
-    rows.py          turns raw rows into changes, without IDs, times and secrets
-    comparison.py    learns from the samples how to compare each value
-    excuses.py       the differences that a correct application may show
-    judge.py         the verdict on one trial: its *symptom*, if something is wrong
-    causes.py        groups the trials that went wrong
-    exploration.py   the verdict on a whole search, and what it has left untested
+    learning    rows.py           turns raw rows into changes, without IDs and secrets
+                views.py          the ways to compare one value
+                comparison.py     chooses a view for each, from the samples
+                normal.py         which changes belong to a request, and why the others do not
+    checking    endings.py        the ways in which a trial may end, and the closest of them
+                excuses.py        the differences that are right, and those that only the user can judge
+                checks.py         one check for each property. It returns an *anomaly*.
+    wording     differences.py    a mismatch as a table
+                symptoms.py       an anomaly in sentences: its *symptom*
+    deciding    judge.py          the verdict on one trial
+                causes.py         groups the trials that went wrong
+                findings.py       decides on each group, after its repetition
+                accounting.py     what became of each write: a pass needs that
+                exploration.py    the verdict on a whole search
 
-No rule reads the name of a table or a column.
+No rule reads the name of a table or a column. Where the recording cannot tell, the result is a *question*.
 """

@@ -1,23 +1,27 @@
 """Groups the trials that went wrong, the *suspects*, by their likely cause, so that one bug is one finding.
 
-A cause has a name, and after a colon the tables, stubs or effects that are wrong. That is its key in `[expect.accept]`:
+A cause has a name, and after a colon the tables, stubs or effects that are wrong. A key of `[expect.accept]` is
+narrower: it covers one kind of symptom for one request, or one link on which a program is stuck.
 
-    POST /pay, race: revenue                    whichever race, held wherever
-    POST /pay, doubled: payments                any fault can make a message come twice; the receiver is to blame
-    missing: receipts                           lost or half done, often in a place that requests share
-    lost in a crash of broker: receipts         the server is to blame, whatever the request
-    stuck after reset between worker and db
+    cause                                      key
+    POST /pay, race: revenue                   the same: whichever race, held wherever
+    missing: receipts                          POST /pay, lost: receipts
+    lost in a crash of broker: receipts        POST /pay, lost in a crash of broker: receipts
+    stuck after reset between worker and db    the same
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, get_args
 
 import msgspec
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import Trial, WarmUp
-from chaosctl.analysis.trials.judge import Symptom, SymptomKind
+from chaosctl.analysis.trials.judge import Judgement
+from chaosctl.analysis.trials.symptoms import Symptom, SymptomKind
+from chaosctl.experiment.validation.effects import MISSING_REASON
+from chaosctl.experiment.values import toml_text
 
 
 class Cause(msgspec.Struct, frozen=True):
@@ -29,7 +33,7 @@ class Cause(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         return f"{self.name}: {', '.join(sorted(self.subjects))}" if self.subjects else self.name
 
-    def accepted_as(self, accept: Mapping[str, str]) -> str | None:
+    def accepted_as(self, accept: Iterable[str]) -> str | None:
         """Return the key that accepts this cause. It must name all subjects, so that it hides no new damage."""
         for key in accept:
             name, colon, subjects = key.rpartition(": ")
@@ -46,39 +50,82 @@ class Suspect(msgspec.Struct, frozen=True, kw_only=True):
     fault: dict[str, Any]
     symptom: Symptom
     cause: Cause
+    key: Cause
+    """What a line of `[expect.accept]` must name."""
     is_cut_short: bool = False
     run: int = 0
     position: int = 0
     """Which run of the search has it, and its place among the trials there."""
 
 
+def open_suspect(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]) -> Suspect | None:
+    """Return the first symptom of a trial that is not accepted. One that is must not hide the others."""
+    suspects = (suspect_of(judgement.trial, symptom, warm_up) for symptom in judgement.symptoms)
+    return next((suspect for suspect in suspects if not suspect.key.accepted_as(accept)), None)
+
+
 def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
     """Return a trial that went wrong, with its cause."""
-    fault = trial.fault
-    crashed = str(fault.get("target", ""))
-    ends = [str((fault.get("when") or fault).get(end, "")) for end in ("from", "to")]
-    ends.sort(key=lambda service: (warm_up.role_of(service) in ("server", "stub"), service))
-    link = " between {} and {}".format(*ends) if all(ends) else ""
+    crashed = str(trial.fault.get("target", ""))
     # "POST /pay #2" is the same code as "POST /pay".
     request = " and ".join(sorted({name.partition(" #")[0] for name in trial.requests}))
     subjects = frozenset(symptom.subjects)
+    cause = key = Cause(f"{request}, {symptom.kind}", subjects)
 
-    if warm_up.role_of(crashed) == "server" and symptom.kind in ("wiped", "lost"):
-        why = warm_up.services[crashed].why_it_forgets  # It may then lose anything, so one line accepts all.
+    if warm_up.role_of(crashed) == "server" and symptom.kind in ("harms others", "lost"):
+        why = warm_up.services[crashed].why_it_forgets  # It may then lose anything.
         cause = Cause(f"lost in a crash of {crashed}", frozenset() if why else subjects)
+        key = replace(cause, name=f"{request}, {cause.name}")
         symptom = replace(symptom, details=[why, *symptom.details]) if why else symptom
-    elif symptom.kind in ("wiped", "stuck"):
-        what = f"crash of {crashed}" if crashed else f"{'resets' if fault.get('burst') else fault.get('kind')}{link}"
-        cause = Cause(f"{symptom.kind} after {what}", subjects)
+    elif symptom.kind == "stuck":
+        kind = "resets" if trial.fault.get("burst") else trial.fault.get("kind")
+        what = f"crash of {crashed}" if crashed else f"{kind}{_link(trial, warm_up)}"
+        cause = key = Cause(f"stuck after {what}")
     elif symptom.kind == "scenario fails":  # It has no subjects that could tell two bugs apart.
-        cause = Cause(f"{request}, scenario fails after a {'race' if trial.race else f'fault{link}'}")
-    elif symptom.kind in ("lost", "half done"):
-        cause = Cause("missing", subjects)
-    else:
-        cause = Cause("no timeout" if symptom.kind == "hangs" else f"{request}, {symptom.kind}", subjects)
+        cause = key = Cause(f"{key.name} after a {'race' if trial.race else f'fault{_link(trial, warm_up)}'}")
+    elif symptom.kind in _SHARED_CAUSES:
+        cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
     return Suspect(
-        name=trial.name, request=request, fault=fault, symptom=symptom, cause=cause, is_cut_short=trial.is_cut_short
+        name=trial.name,
+        request=request,
+        fault=trial.fault,
+        symptom=symptom,
+        cause=cause,
+        key=key,
+        is_cut_short=trial.is_cut_short,
     )
+
+
+_SHARED_CAUSES: dict[SymptomKind, str] = {
+    "lost": "missing",
+    "half done": "missing",
+    "hangs": "no timeout",
+    "touches others": "touches others",
+    "extra": "extra",
+    "instead": "instead",
+    "differs": "differs",
+    "varies more": "varies more",
+}
+"""These often come from code that requests share, such as a feed or a log. So their cause names no request."""
+
+
+def _link(trial: Trial, warm_up: WarmUp) -> str:
+    ends = [str((trial.fault.get("when") or trial.fault).get(end, "")) for end in ("from", "to")]
+    ends.sort(key=lambda service: (warm_up.role_of(service) in ("server", "stub"), service))
+    return " between {} and {}".format(*ends) if all(ends) else ""
+
+
+def keys_of(group: Iterable[Suspect]) -> list[str]:
+    """Return the fewest keys that accept all these suspects."""
+    subjects: defaultdict[str, frozenset[str]] = defaultdict(frozenset)
+    for suspect in group:
+        subjects[suspect.key.name] |= suspect.key.subjects
+    return [str(Cause(*each)) for each in subjects.items()]
+
+
+def accept_line(key: str) -> str:
+    """Return the line of TOML that accepts a key, once the user has filled in the reason."""
+    return f"{toml_text(key)} = {toml_text(MISSING_REASON)}"
 
 
 def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:

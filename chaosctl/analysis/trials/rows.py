@@ -2,7 +2,7 @@
 
     {"doc": {"tags": ["b", "a"], "owner": "u7f3...", "at": 1798000000}}
 
-becomes these cells: doc.tags.length = 2, doc.tags[] = "a b", doc.owner = "<id>", doc.at = "<time>".
+becomes these cells: doc.tags.length = 2, doc.tags[] = "a b", doc.owner = "<id>", and a `Moment` in doc.at.
 
 `Redactor` then replaces texts by digests, because they may be passwords or tokens.
 """
@@ -14,16 +14,16 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from hashlib import blake2b
 from math import fsum
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.trials import Cell, Change, Store
+from chaosctl.analysis.history.trials import TIME, Cell, Change, Moment, Store
 from chaosctl.support.masking import mask
 
 ID = "<id>"
-TIME = "<time>"
 DIGEST_MARK = "#"
 
 WORD = re.compile(r"[\w<>#]+")
@@ -31,12 +31,25 @@ WORD = re.compile(r"[\w<>#]+")
 CALL_LABEL = "(call)"
 """The path of the cell that has the label of a call."""
 
+NEW_ROW = "<new row>"
+ROW_REFERENCE = re.compile(rf"{NEW_ROW}|<row -?\d+>")
+"""A foreign key is a text, so that nobody takes it for a counter."""
+
+TOLERANCE_S = 300
+"""Two requests have written the same time if it is equally far ahead, within this. A trial may take that long."""
+
+MIN_STEP_S = 10
+"""A time that moves by less has not changed. Whether it moves at all may depend on the tick of a second."""
+
 YEAR_S = 366 * 86400
 MAX_DEPTH = 12
 MAX_WORDS = 200
 
 _ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
+_DAY = re.compile(r"\d{4}-\d\d-\d\d")
+_AMOUNT = re.compile(r"([-+]?)[$€£]?(\d{1,15}(?:\.\d+)?)(?: ?[^\d\s]{1,8})?")
+_WORD_WITH_SIGNS = re.compile(rf"{ID}|{TIME}|[^\w<]*\w+|[^\w<]+|<")
 _FIELD = re.compile(r"[A-Za-z_$@(][A-Za-z_ .)\[\]-]{0,39}\d{0,2}")
 """Any other key of a JSON object is data, such as an ID."""
 _TOKEN = re.compile(
@@ -49,26 +62,33 @@ Row = Mapping[str, object]
 
 @dataclass(frozen=True)
 class Flattener:
-    """Knows the IDs of the requests under test and of all requests so far, and the time in seconds since 1970."""
+    """Knows the IDs of the requests under test and of all requests so far, and their start in seconds since 1970."""
 
     own_ids: Collection[str]
     all_ids: Collection[str]
     now_s: float
+    unsettled_ids: Collection[str] = ()
+    """Those of earlier requests whose work may still come."""
 
     def change(self, store: Store, table: str, old: Row | None, new: Row | None) -> Change | None:
-        """Return how a row has changed, or None if only times have."""
+        """Return how a row has changed, or None if only the clock has."""
         before, after = self.cells(old or {}), self.cells(new or {})
         pairs = {path: (before.get(path), after.get(path)) for path in before | after}
-        cells = {path: pair for path, pair in pairs.items() if pair[0] != pair[1] and new is not None}
+        cells = {path: pair for path, pair in pairs.items() if new is not None and _has_changed(*pair)}
+        cells |= _steps_in_texts(cells)
         if old is not None and new is not None and not cells:
             return None
-        ids = {found for found in _ANY_ID.findall(repr((old, new))) if found in self.all_ids}
+        ids = set(filter(self.all_ids.__contains__, _ANY_ID.findall(repr((old, new)))))
+        has_own_id = not ids.isdisjoint(self.own_ids)
+        is_foreign = bool(ids) and not has_own_id
         return Change(
             store=store,
             table=table,
             verb="new" if old is None else "gone" if new is None else "changed",
             cells=cells,
-            is_foreign=bool(ids) and ids.isdisjoint(self.own_ids),
+            is_foreign=is_foreign,
+            is_settled=is_foreign and ids.isdisjoint(self.unsettled_ids),
+            has_own_id=has_own_id,
         )
 
     def cells(self, row: Row) -> dict[str, Cell]:
@@ -109,9 +129,33 @@ class Flattener:
         if isinstance(value, bool):
             return str(value).lower()
         if isinstance(value, int | float) and abs(value) < 2**64:  # That excludes NaN too.
-            is_time = any(abs(value / 1000**unit - self.now_s) < YEAR_S for unit in range(4))  # In s, ms, us or ns.
-            return TIME if is_time else float(value)
-        return _DATE.sub(TIME, self.without_ids(mask(str(value))))
+            in_seconds = (value / 1000**unit for unit in range(4))  # From s, ms, us or ns.
+            at_s = next((each for each in in_seconds if abs(each - self.now_s) < YEAR_S), None)
+            return float(value) if at_s is None else self._moment(at_s)
+        text = str(value)
+        if _DATE.fullmatch(text) or _DAY.fullmatch(text):
+            with suppress(ValueError):
+                time = datetime.fromisoformat(text)
+                return self._moment(time.replace(tzinfo=time.tzinfo or UTC).timestamp())
+        return _DATE.sub(TIME, self.without_ids(mask(text)))
+
+    def _moment(self, at_s: float) -> Moment:
+        return Moment(at_s, round(at_s - self.now_s, 1))
+
+
+def _has_changed(old: Cell, new: Cell) -> bool:
+    if isinstance(old, Moment) and isinstance(new, Moment):
+        is_set_to_now = old.ahead_s <= 1 and abs(new.ahead_s) < TOLERANCE_S
+        return abs(new.at_s - old.at_s) >= MIN_STEP_S and not is_set_to_now
+    return old != new
+
+
+def _steps_in_texts(cells: dict[str, tuple[Cell, Cell]]) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
+    """Yield by how much each amount in a text has moved, such as "-12.50". Its digits may be a secret."""
+    for path, pair in list(cells.items()):
+        old, new = (isinstance(cell, str) and _AMOUNT.fullmatch(cell.replace(",", "")) for cell in pair)
+        if old and new and f"{path}.sum" not in cells:
+            yield f"{path}.step", (None, round(float(new[1] + new[2]) - float(old[1] + old[2]), 6))
 
 
 class Redactor:
@@ -159,13 +203,25 @@ class Redactor:
         return DIGEST_MARK + blake2b(text.encode(errors="replace"), key=self._key, digest_size=4).hexdigest()
 
     def _cell(self, table: str, path: str, cell: Cell) -> Cell:
-        if not isinstance(cell, str) or cell in ("true", "false") or path == CALL_LABEL:
+        if (
+            not isinstance(cell, str)
+            or cell in ("true", "false")
+            or path == CALL_LABEL
+            or ROW_REFERENCE.fullmatch(cell)
+        ):
             return cell
         if (table, path) in self._state_columns and _STATE.fullmatch(cell):
             return cell
-        words = WORD.findall(cell)
-        words[MAX_WORDS:] = [" ".join(words[MAX_WORDS:])] if len(words) > MAX_WORDS else []
-        return " ".join(word if word in (ID, TIME) else self.digest(word) for word in words)
+        # Each sign belongs to the digest of a word, so "-5" is not "5". A dash joins the words between two spaces.
+        parts, room = [], MAX_WORDS
+        chunks = cell.split()
+        for position, chunk in enumerate(chunks):
+            words = _WORD_WITH_SIGNS.findall(chunk)
+            if (room := room - len(words)) < 0:
+                parts.append(self.digest(" ".join(chunks[position:])))
+                break
+            parts.append("-".join(word if word in (ID, TIME) else self.digest(word) for word in words))
+        return " ".join(parts)
 
 
 def _texts_by_column(changes: Sequence[Change]) -> defaultdict[tuple[str, str], set[str]]:

@@ -23,8 +23,7 @@ from textwrap import fill
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding
-from chaosctl.experiment.validation.effects import MISSING_REASON
-from chaosctl.experiment.values import toml_text
+from chaosctl.analysis.trials.causes import accept_line
 from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.searches import Headline, search_headline
 from chaosctl.reports.sequence.request import diagram_of_request
@@ -90,13 +89,18 @@ def explanation(finding: Finding) -> Iterator[str]:
     if others := finding.faults[1:]:
         yield f"{count_text(len(others), 'other trial')} had the same cause:"
         yield from (f"  {fault}" for fault in _truncate(others, MAX_OTHER_FAULTS))
+    if finding.question:
+        yield f"Question: {finding.question} If not, this is a bug. After your answer, run `chaosctl check`."
 
 
 def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
-    """Yield the command that runs the regression test of a finding, and the line that accepts it, with headings."""
+    """Yield the command that runs the regression test of a finding, and the lines that accept it, with headings."""
     if finding.file:
         yield "It happened again on new servers. Repeat it", rerun_command(finding.file)
-    yield "Or add to [expect.accept]", f"{toml_text(finding.cause)} = {toml_text(MISSING_REASON)}"
+    heading = "If yes, add to [expect.accept]" if finding.question else "Or add to [expect.accept]"
+    for key in finding.keys:
+        yield heading, accept_line(key)
+        heading = "and"
 
 
 def sections(exploration: ApplicationExploration, *, show_all: bool) -> list[tuple[str, list[str]]]:

@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from chaosctl.analysis.history.trials import Change
-from chaosctl.analysis.trials.excuses import is_among
+from chaosctl.analysis.trials.normal import is_among
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.trials.client import MessageKind
 from chaosctl.runner.trials.samples import MIN_WORK_PAUSE_NS, Sampler

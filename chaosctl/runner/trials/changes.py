@@ -3,29 +3,38 @@
 A server sends its tables in numbered *parts*, and after the first reading only those that have changed.
 """
 
+import re
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
-from itertools import zip_longest
+from itertools import islice, zip_longest
 from urllib.parse import parse_qsl
 
 import msgspec
 import trio
 
-from chaosctl.analysis.history.trials import Change
-from chaosctl.analysis.trials.rows import CALL_LABEL, Flattener, Row
+from chaosctl.analysis.history.trials import Cell, Change
+from chaosctl.analysis.trials.normal import bare_name
+from chaosctl.analysis.trials.rows import CALL_LABEL, NEW_ROW, Flattener, Row
 from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.services.servers.queries import TablesQuery
-from chaosctl.services.servers.tables import TablesReading
+from chaosctl.services.servers.tables import TableRows, TablesReading
 from chaosctl.services.traffic.labels import UNREAD_REQUEST, AnswerKind, mask_name
 
 MAX_READ_ATTEMPTS = 3
 """A reading fails if a table has been dropped, as by a migration in the background. The next one lists them again."""
 
 MAX_CHANGES = 5000
+
+FLEETING_S = 90
+"""A trial may outlast a key that expires within this time."""
+
+
+_ChangedRow = tuple[str, Row | None, Row | None]
+"""A table, the old row and the new one."""
 
 
 class ChangeWatcher:
@@ -36,6 +45,8 @@ class ChangeWatcher:
         """Why the last reading failed, if it did."""
         self.too_large: set[str] = set()
         """The tables that are not read."""
+        self.unsettled_ids: set[str] = set()
+        """The earlier requests whose work may still come."""
         self._application = application
         self._client = client
         queries = application.queries
@@ -45,23 +56,28 @@ class ChangeWatcher:
         self._stub_messages: list[LabelledMessage] = []
         self._effects_before: dict[str, list[str]] = {}
         self._own_ids: Collection[str] = ()
+        self._start_s = time.time()
+        self._newest_keys: dict[str, float] = {}  # The highest number that is the key of a new row, by table.
 
     def saw_message(self, message: LabelledMessage) -> None:
         if self._client.service_of(message.source if message.is_answer else message.dest) in self._stubs:
             self._stub_messages.append(message)
 
     def flattener(self) -> Flattener:
-        return Flattener(self._own_ids, self._client.ids, time.time())
+        return Flattener(self._own_ids, self._client.ids, self._start_s, self.unsettled_ids)
 
     def table_names(self) -> set[str]:
         sql = [(service, server) for service, server in self._servers.items() if service not in self._redises]
-        return {self._name(service, table) for service, server in sql for table in server.columns}
+        return {self._name(service, table) for service, server in sql for table in server.layouts}
 
     async def begin(self, own_ids: Collection[str]) -> None:
         """Watch from now on. A row that has only other IDs than these belongs to an earlier request."""
         await self._read_servers()
-        for server in self._servers.values():
+        for service, server in self._servers.items():
+            if self._own_ids:  # At first, all rows are new.
+                self._note_new_keys(service, list(islice(server.changed_rows(), MAX_CHANGES)))
             server.parts_before.clear()
+        self._start_s = time.time()
         self._stub_messages.clear()
         self._effects_before = self._application.effects
         self._own_ids = own_ids
@@ -72,15 +88,12 @@ class ChangeWatcher:
         flattener = self.flattener()
         changes = [*self._changed_effects(flattener), *self._calls(flattener)]
         for service, server in self._servers.items():
-            for table, old, new in server.changed_rows():
-                if service in self._redises:
-                    changes.append(self._changed_key(flattener, old, new))
-                else:
-                    changes.append(flattener.change("table", self._name(service, table), old, new))
-                if len(changes) > MAX_CHANGES:
-                    self.error = f"more than {MAX_CHANGES:,} rows have changed, such as in {table}."
-                    return []
-        return [change for change in changes if change]
+            rows = list(islice(server.changed_rows(), MAX_CHANGES + 1))
+            if len(rows) > MAX_CHANGES:
+                self.error = f"more than {MAX_CHANGES:,} rows have changed, such as in {rows[-1][0]}."
+                return []
+            changes += self._changed_rows(service, rows, flattener)
+        return [self._with_newest_rows(change) for change in changes if change]
 
     def _name(self, service: str, table: str) -> str:
         return f"{service}/{table}" if len(self._servers.keys() - self._redises) > 1 else table
@@ -111,12 +124,49 @@ class ChangeWatcher:
             for listed in (before - after).elements():
                 yield flattener.change("effect", name, {"id": listed}, None)
 
+    def _changed_rows(self, service: str, rows: list[_ChangedRow], flattener: Flattener) -> Iterator[Change | None]:
+        new_keys = self._note_new_keys(service, rows)
+        for table, old, new in rows:
+            if service in self._redises:
+                yield self._changed_key(flattener, old, new)
+            elif change := flattener.change("table", self._name(service, table), old, new):
+                for column, target in self._servers[service].layouts[table].references.items():
+                    if new and column in change.cells:
+                        before, after = map(_as_reference, change.cells[column])
+                        is_new = (bare_name(target), str(new[column])) in new_keys
+                        change.cells[column] = before, NEW_ROW if is_new else after
+                yield change
+
+    def _note_new_keys(self, service: str, rows: list[_ChangedRow]) -> set[tuple[str, str]]:
+        """Return the table and the key of each new row. The key of a row in Redis is the number in its name."""
+        keys: list[tuple[str, object]] = []
+        for table, row in ((table, new) for table, old, new in rows if new and old is None):
+            if service in self._redises:
+                keys += [(self._key_name(row), float(each)) for each in re.findall(r"\b\d{1,15}\b", str(row["key"]))]
+            elif len(columns := self._servers[service].layouts[table].key) == 1:
+                keys.append((bare_name(table), row[columns[0]]))
+        for table, key in keys:
+            if isinstance(key, float):
+                self._newest_keys[table] = max(key, self._newest_keys.get(table, key))
+        return {(table, str(key)) for table, key in keys}
+
+    def _with_newest_rows(self, change: Change) -> Change:
+        for path, (old, new) in change.cells.items():
+            if isinstance(old, float) and (tables := [name for name, key in self._newest_keys.items() if key == new]):
+                change.newest_of[path] = tables
+        return change
+
+    def _key_name(self, row: Row) -> str:
+        return self._client.name_of(mask_name(self.flattener().without_ids(str(row["key"]), "{id}").encode()))
+
     def _changed_key(self, flattener: Flattener, old: Row | None, new: Row | None) -> Change | None:
         row = new or old or {}
-        name = self._client.name_of(mask_name(flattener.without_ids(str(row["key"]), "{id}").encode()))
-        change = flattener.change("redis", name, old, new)
+        expires_s = float(str(row["expires"]))
+        old, new = (each and {**each, "expires": bool(each["expires"])} for each in (old, new))
+        change = flattener.change("redis", self._key_name(row), old, new)
         if change:
-            change.expires = bool(row["expires"])
+            change.expires = bool(expires_s)
+            change.is_fleeting = 0 < expires_s < max(self._start_s + FLEETING_S, time.time())
             change.cells.pop("key", None)
         return change
 
@@ -138,9 +188,14 @@ class ChangeWatcher:
             assert change, "a new row is a change"
             change.cells[CALL_LABEL] = None, label
             change.is_foreign = bool(call.ids) and call.ids.isdisjoint(self._own_ids) and call.ids <= self._client.ids
+            change.is_settled = change.is_foreign and call.ids.isdisjoint(self.unsettled_ids)
             # The turns of an unknown protocol count as one call: a retry repeats some.
             change.idempotency_key = 1 if label == UNREAD_REQUEST else call.idempotency_key
             yield change
+
+
+def _as_reference(cell: Cell) -> Cell:
+    return f"<row {cell:.0f}>" if isinstance(cell, float) else cell
 
 
 _Parts = dict[tuple[str, int], list[tuple[str, list[object]]]]
@@ -153,7 +208,7 @@ class _Server:
 
     token: str = ""
     """Names the last reading, so that the server can leave out the parts that are still the same."""
-    columns: dict[str, list[str]] = field(default_factory=dict)
+    layouts: dict[str, TableRows] = field(default_factory=dict)
     parts: _Parts = field(default_factory=dict)
     parts_before: _Parts = field(default_factory=dict)
     """The parts that have changed since `begin`, as they were then."""
@@ -162,7 +217,7 @@ class _Server:
         self.token = reading.token
         new_parts: _Parts = {place: [] for place in self.parts} if reading.is_whole else {}
         for name, table in reading.tables.items():
-            self.columns[name] = table.columns
+            self.layouts[name] = msgspec.structs.replace(table, parts={})
             new_parts |= {(name, number): rows for number, rows in table.parts.items()}
         for place, rows in new_parts.items():
             old_rows = self.parts.get(place, [])
@@ -170,14 +225,15 @@ class _Server:
                 self.parts_before.setdefault(place, old_rows)
                 self.parts[place] = rows
 
-    def changed_rows(self) -> Iterator[tuple[str, Row | None, Row | None]]:
-        """Yield the table, the old row and the new one. An update may move a row into another part."""
+    def changed_rows(self) -> Iterator[_ChangedRow]:
+        """An update may move a row into another part."""
         old = _rows_by_key(self.parts_before)
         new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
         for table, key in sorted(old.keys() | new.keys()):
             if old[table, key] != new[table, key]:
+                columns = self.layouts[table].columns
                 for pair in zip_longest(old[table, key], new[table, key]):
-                    before, after = (dict(zip(self.columns[table], row, strict=False)) if row else None for row in pair)
+                    before, after = (dict(zip(columns, row, strict=False)) if row else None for row in pair)
                     if before != after:
                         yield table, before, after
 

@@ -9,11 +9,10 @@ Each has these steps:
 3. Wait for the work (`late_work.py`).
 4. If all is as usual, let the scenario go on, so that its own assertions count.
 5. Send probes until every replica works again (`probes.py`). If that fails, `Recovery` restarts the programs.
-6. If the changes look wrong, take more samples: they may differ even without a fault.
+6. Take more samples, if the changes look wrong or later ones might (`resampling.py`).
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -22,7 +21,8 @@ import trio
 
 from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.analysis.history.trials import Outage, RestartSampled, Trial, TrialEnded, WarmedUp, WarmUp
-from chaosctl.analysis.trials.judge import Judgement, Symptom
+from chaosctl.analysis.trials.judge import Judgement
+from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.experiment.model import FaultTable, Race
 from chaosctl.experiment.services.default_plan import OUTAGE_S
 from chaosctl.experiment.suggestions import unknown_name_text
@@ -39,7 +39,8 @@ from chaosctl.runner.trials.late_work import LateWork
 from chaosctl.runner.trials.playback import Diverged, Step
 from chaosctl.runner.trials.probes import Probes, needs_probes
 from chaosctl.runner.trials.replicas import Replicas
-from chaosctl.runner.trials.samples import SAMPLE_COUNT, Sampler, WaitingCopies
+from chaosctl.runner.trials.resampling import Order, Resampler
+from chaosctl.runner.trials.samples import Sampler, WaitingCopies
 from chaosctl.runner.trials.warm_up import MAX_OUTCOME_ATTEMPTS, WarmUpRun
 
 STUCK = "stuck"
@@ -143,6 +144,7 @@ class Trials:
         table = fault.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name"}, warnings=False)
         trial = Trial(name=fault.name or fault.kind, fault=table | {"kind": fault.kind}, requests=[], race=race)
         steps: list[Step] = []
+        earlier_ids = set(self.client.ids)
         try:
             steps = self._steps_of(trial)
             await self._prepare(fault, steps, race)
@@ -156,10 +158,12 @@ class Trials:
             trial.missed = str(error)
             await self._probe(trial, known_causes)
 
+        self._note_unsettled_work(trial, self.client.ids - earlier_ids)
         await self._check_scenario_failure(trial, steps)
         await self._rule_out_timers(trial)
-        if (symptom := self._judge.judge(trial).symptom) and not trial.is_cut_short and not self._is_broken:
-            await self._recheck(fault, trial, steps, symptom)
+        if not (trial.missed or trial.outage or self._is_broken):
+            await Resampler(self._sampler, self._renew_programs).after(trial, steps, self._orders(steps, race))
+            await self._sample_restart(fault, trial)
         return trial
 
     def _steps_of(self, trial: Trial) -> list[Step]:
@@ -198,13 +202,14 @@ class Trials:
         await self._probe(restart, set())
         await Probes(self._sampler, restart, self._say).let_backlog_drain()
 
-    def _orders(self, steps: list[Step], race: Race | None) -> list[tuple[Sequence[Step], Race | None]]:
+    def _orders(self, steps: list[Step], race: Race | None) -> list[Order]:
         """Return the ways to send requests one after the other, whose samples a trial needs."""
         if race == "together":
             earlier, later = sorted(steps, key=lambda step: step.number)
             return [([earlier, later], race), ([later, earlier], race)]
         request = self._judge.warm_up.request(steps[0].name)
-        is_like_once = race != "two-users" and (request.is_idempotent or request.has_outcomes)
+        # An idempotent request must end like once, but only two in a row show which answers a race may get.
+        is_like_once = (request.has_outcomes and race != "two-users") or (request.is_idempotent and not race)
         return [] if is_like_once else [([steps[0], steps[0]], race or "twice")]
 
     async def _inject(self, fault: FaultTable, trial: Trial, copies: WaitingCopies, known_causes: set[str]) -> None:
@@ -214,14 +219,15 @@ class Trials:
         await injection.run(fault)
         self._last_fault = None if trial.missed else (trial, clock.now_ns())
         symptom = await self._wait_for_work(fault, injection, known_causes)
+        is_wrong = symptom is not None and not symptom.is_question
 
         is_sent_once = (
             len(trial.answers) == len(trial.requests) and trial.race != "twice" and not fault.extra_requests()
         )
         # The last reading must not judge them again.
-        if symptom or not (is_sent_once or copies.steps[0].is_idempotent):
+        if is_wrong or not (is_sent_once or copies.steps[0].is_idempotent):
             self.application.judged_ids.update(trace.id for trace in trial.traces)
-        if not (symptom or trial.missed) and self._may_go_on(trial, copies.steps) and not fault.extra_requests():
+        if not (is_wrong or trial.missed) and self._may_go_on(trial, copies.steps) and not fault.extra_requests():
             self._held_ns = clock.now_ns() - since_ns
             output = await copies.finish(injection.replies)
             trial.scenario_output = output and list(map(self._sampler.redactor.redact_output, output))
@@ -296,17 +302,21 @@ class Trials:
             self._is_broken = not outage.did_restart_help
             known_causes.add(STUCK)
 
-    async def _recheck(self, fault: FaultTable, trial: Trial, steps: list[Step], symptom: Symptom) -> None:
-        """Take the samples that could show that a trial is right after all."""
+    def _note_unsettled_work(self, trial: Trial, new_ids: set[str]) -> None:
+        """Let the requests of a trial and its probes change their rows later, if their work may not be over."""
+        warm_up = self._judge.warm_up
+        has_background = warm_up.polls or any(request.is_async for request in warm_up.requests)
+        is_troubled = trial.pending or trial.outage or trial.missed or trial.fault.get("hang")
+        is_unanswered = any(answer.is_error and not answer.status.isdigit() for answer in trial.answers)
+        if is_troubled or is_unanswered or (has_background and trial.has_broken_something):
+            self.watcher.unsettled_ids |= new_ids
+
+    async def _sample_restart(self, fault: FaultTable, trial: Trial) -> None:
+        """Learn what a program writes whenever it starts, if that could explain what a trial has left."""
         sampler, crashed = self._sampler, str(fault.target)
-        if symptom.differences:
-            with suppress(Diverged):
-                if not trial.race:
-                    await sampler.require(steps, None, SAMPLE_COUNT + 2)
-                for order in self._orders(steps, trial.race) if len(trial.answers) > 1 else ():
-                    await sampler.require(*order, SAMPLE_COUNT)
         is_program = self._judge.warm_up.role_of(crashed) in ("api", "worker")
-        if symptom.differences and fault.kind == "crash" and is_program and crashed not in self._judge.restarts:
+        is_new = is_program and fault.kind == "crash" and crashed not in self._judge.restarts
+        if is_new and any(symptom.differences for symptom in self._judge.judge(trial).symptoms):
             await self.client.wait_for_quiet()
             await self.watcher.begin(set())
             self.schedule.add(fault.model_copy(update={"when": None, "name": f"crash of {crashed}, idle"}))

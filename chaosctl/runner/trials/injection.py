@@ -10,7 +10,7 @@ the message, so that a second request runs in the middle of the first:
 import trio
 
 from chaosctl.analysis.history.trials import TracedId, Trial
-from chaosctl.analysis.trials.judge import Symptom
+from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
@@ -54,6 +54,7 @@ class Injection:
         self.known_ids = {trace.id for trace in application.traces}
         self._complete_ids = {trace.id for trace in application.traces if trace.outcome is not None}
         self.since_ns = self._clock.now_ns()
+        trial.sample_count = len(self._sampler.judge.samples)
         trial.key = self._requests[0].key
         self._planned = self._schedule.add(fault)
         if trial.race:
@@ -124,10 +125,10 @@ class Injection:
         """Send the request again, and note whether another retry may follow."""
         judge, step = self._sampler.judge, self.steps[0]
         await self._client.wait_for_restarts()
-        before = judge.own(self.trial.changes, frozenset([step.name]))
+        before = judge.scope([step.name]).own(self.trial.changes)
         self.replies.append(await self._client.send(self._requests[0], replica=len(self.replies)))
         symptom = await self.read()
-        after = judge.own(self.trial.changes, frozenset([step.name]))
+        after = judge.scope([step.name]).own(self.trial.changes)
         before, after = ([each for each in side if not each.expires] for side in (before, after))
         # Samples exist only for once and twice, so the effect of a further retry could not be judged.
         would_repeat_effect = after != before and not step.is_idempotent

@@ -18,8 +18,8 @@ from functools import partial
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.analysis.trials.causes import suspect_of
-from chaosctl.analysis.trials.excuses import is_among
-from chaosctl.analysis.trials.judge import Symptom
+from chaosctl.analysis.trials.normal import is_among
+from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.runner.application.waiting import Unfinished, wait_for_work
 from chaosctl.runner.trials.injection import Injection
 from chaosctl.runner.trials.samples import AFTERMATH_NS, Sampler
@@ -83,7 +83,7 @@ class LateWork:
             await self._injection.retry()
 
     def _state(self) -> object:
-        changes = self._sampler.judge.own(self._trial.changes, frozenset(self._trial.requests))
+        changes = self._sampler.judge.scope(self._trial.requests).own(self._trial.changes)
         return [change for change in changes if not change.expires], self._trial.traces
 
     def _patience_ns(self, timeout_ns: int) -> int:

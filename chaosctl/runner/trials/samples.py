@@ -116,13 +116,19 @@ class Sampler:
 
     # Taking samples.
 
-    async def require(self, steps: Sequence[Step], race: Race | None, count: int = 1) -> None:
-        """Take samples of one step, or of two in a row, until there are that many. Raises Diverged."""
-        while len(self.judge.samples_of([step.name for step in steps], race)) < count:
+    async def require(self, steps: Sequence[Step], race: Race | None) -> None:
+        """Take a sample of one step, or of two in a row, unless there is one. Raises Diverged."""
+        if not self.judge.samples_of([step.name for step in steps], race):
             await self.take(steps, race)
 
     async def take(self, steps: Sequence[Step], race: Race | None) -> Observation:
         """Take one more sample. Raises Diverged."""
+        observation = await self.observe_copy(steps, race)
+        self.add(self.sample_of(steps, race, observation))
+        return observation
+
+    async def observe_copy(self, steps: Sequence[Step], race: Race | None) -> Observation:
+        """Observe these steps of a new copy. Raises Diverged."""
         for _ in range(SAMPLE_COUNT):  # An error may come from a dead connection that an earlier fault left in a pool.
             async with self.copies_at(steps, race) as copies:
                 observation = await self.observe(steps, copies.requests)
@@ -131,17 +137,18 @@ class Sampler:
         first = observation.replies[0]
         if first.status != steps[0].status and steps[0].number <= steps[-1].number:
             raise Diverged(f"{steps[0].name} got {first.status}", is_refusal=first.row.refused)
-        self.record(steps, race, observation)
         return observation
 
-    def record(self, steps: Sequence[Step], race: Race | None, observation: Observation) -> None:
-        sample = Sample(
+    def sample_of(self, steps: Sequence[Step], race: Race | None, observation: Observation) -> Sample:
+        return Sample(
             requests=[step.name for step in steps],
             race=race,
             answers=[self.answer_of(reply) for reply in observation.replies],
             changes=self.redactor.redact(observation.changes),
             first_changes=self.redactor.redact(observation.first_changes),
         )
+
+    def add(self, sample: Sample) -> None:
         self.judge.samples.append(sample)
         self.application.journal.event(Sampled, sample=sample)
 
@@ -234,7 +241,7 @@ class Sampler:
         return Answer(
             status=reply.status,
             shape=self.redactor.digest(repr(shape)) if shape else "",
-            digest=self.redactor.digest(repr(sorted(cells.items()))),
+            digest=self.redactor.digest(repr(sorted((path, str(cell)) for path, cell in cells.items()))),
             is_error=reply.is_error,
         )
 

@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 from http import HTTPStatus
 
 from chaosctl.analysis.history.trials import KnownEffect, KnownRequest, KnownService, UsualMessage, WarmUp
-from chaosctl.analysis.trials.excuses import is_among
+from chaosctl.analysis.trials.normal import is_among
 from chaosctl.experiment.model import EffectQuery
 from chaosctl.experiment.services.workloads import why_it_forgets
 from chaosctl.faults.network.labelled import LabelledMessage, common_label
@@ -84,7 +84,7 @@ class WarmUpRun:
             sampler.redactor.learn([observation.changes for observation in self._observations[step]])
         for step in sampler.steps():
             for observation in self._observations[step]:
-                sampler.record([step], None, observation)
+                sampler.add(sampler.sample_of([step], None, observation))
             warm_up.requests.append(await self._describe_request(step))
         self._say("pairing neighbouring requests")
         for scenario in sampler.scenarios:

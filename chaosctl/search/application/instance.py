@@ -27,7 +27,7 @@ import trio
 
 from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.analysis.history.trials import WarmUp
-from chaosctl.analysis.trials.causes import Suspect, suspect_of
+from chaosctl.analysis.trials.causes import Suspect, open_suspect
 from chaosctl.analysis.trials.judge import Judgement
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load
@@ -243,12 +243,11 @@ class _Link:
 
     def done(self, queued: QueuedTrial, judgement: Judgement, *, is_broken: bool) -> None:
         assert self._warm_up, "trials follow the warm-up"
-        trial, symptom, _remarks = judgement
-        suspect = suspect_of(trial, symptom, self._warm_up) if symptom else None
+        suspect = open_suspect(judgement, self._warm_up, self._conductor.plan.experiment.expect.accept)
         self.send(
             Done(
                 suspect=suspect,
-                is_serialized=trial.is_serialized,
+                is_serialized=judgement.trial.is_serialized,
                 is_broken=is_broken,
                 known_causes=queued.known_causes,
                 why_not_twice=self._why_not_twice() if suspect else "",

@@ -165,7 +165,7 @@ class Searcher:
 
     def _suspects(self, worker: _Worker | None = None) -> list[Suspect]:
         suspects = (done.suspect for _, done in (worker.done if worker else self._results()))
-        return [suspect for suspect in suspects if suspect and not suspect.cause.accepted_as(self._accept)]
+        return [suspect for suspect in suspects if suspect and not suspect.symptom.is_question]
 
     def _taken(self, *, repeats: bool = False) -> set[str]:
         """Return the trials that have run or are running, and those during which two instances have failed."""

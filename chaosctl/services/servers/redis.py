@@ -6,6 +6,7 @@ writes before it answers, and syncs every second or every time (Redis manual, "R
 
 import json
 import re
+import time
 import zlib
 from collections import Counter, defaultdict
 from collections.abc import Callable
@@ -79,9 +80,9 @@ local key, kind = KEYS[1], redis.call('TYPE', KEYS[1]).ok
 local commands = {
     string = {'GETRANGE', key, 0, 32000}, hash = {'HGETALL', key}, set = {'SMEMBERS', key},
     list = {'LRANGE', key, 0, -1}, zset = {'ZRANGE', key, 0, -1, 'WITHSCORES'}, stream = {'XLEN', key}}
-return commands[kind] and {redis.call('PTTL', key) > 0 and 1 or 0, kind, redis.call(unpack(commands[kind]))} or {}
+return commands[kind] and {redis.call('PTTL', key), kind, redis.call(unpack(commands[kind]))} or {}
 """
-"""Returns whether a key expires, its type and its content."""
+"""Returns the milliseconds until a key expires, its type and its content."""
 
 
 class RedisOptions(SystemOptions, frozen=True):
@@ -171,7 +172,8 @@ class _KeyReader:
             changed.add(part)
             self._parts[part].pop(name, None)
             if found := execute("EVAL", VALUE_IN_LUA, "1", key, database):
-                self._parts[part][name] = [key.decode(errors="replace"), bool(found[0]), _redis_value(*found[1:])]
+                expires_s = time.time() + found[0] / 1000 if found[0] >= 0 else 0
+                self._parts[part][name] = [key.decode(errors="replace"), expires_s, _redis_value(*found[1:])]
         parts = {part: sorted(self._parts[part].items()) for part in changed}
         reading.tables["keys"] = TableRows(["key", "expires", "value"], parts)
         self._digests, self._token = digests, reading.token

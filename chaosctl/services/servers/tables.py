@@ -38,6 +38,10 @@ class TableRows(msgspec.Struct):
     columns: list[str]
     parts: dict[int, list[tuple[str, Row]]]
     """Each row with its primary key. Without one, the key is the whole row."""
+    key: list[str] = []
+    """The columns of the primary key."""
+    references: dict[str, str] = {}
+    """For each column of a foreign key: the table to which it refers."""
 
 
 class TablesReading(msgspec.Struct):
@@ -119,10 +123,15 @@ class _DatabaseReader:
         tables: dict[str, _Table] = {}
         cursor.execute(self._scanner.columns_sql)
         for name, source, column, is_key in cursor.fetchall():
-            table = tables.setdefault(name, _Table(name, source, [], []))
+            table = tables.setdefault(name, _Table(name, source, [], [], {}))
             if is_key:
                 table.key.append(len(table.columns))
             table.columns.append(column)
+        cursor.execute(self._scanner.references_sql)
+        by_source = {table.source: table for table in tables.values()}
+        for source, column, target in cursor.fetchall():
+            if source in by_source:
+                by_source[source].references[column] = target
         return list(tables.values())
 
     def _read_fingerprints(self, cursor: Any, tables: list[_Table]) -> list[Fingerprints]:
@@ -142,7 +151,8 @@ class _DatabaseReader:
 
     def _fetch(self, cursor: Any, table: _Table, old: Fingerprints, new: Fingerprints) -> TableRows:
         parts = {part for part in old.keys() | new.keys() if old.get(part) != new.get(part)}
-        rows = TableRows(table.columns, {part: [] for part in parts})
+        key_columns = [table.columns[position] for position in table.key]
+        rows = TableRows(table.columns, {part: [] for part in parts}, key_columns, table.references)
         if parts:
             part = self._scanner.part_sql(table)
             numbers = ", ".join(map(str, parts))
@@ -168,7 +178,7 @@ def _cell(value: object) -> object:
     if isinstance(value, int | float | Decimal) and abs(float(value)) < 2**64:  # That excludes NaN too.
         return float(value)
     if isinstance(value, date | time):
-        return "2000-01-01T00:00"  # Whether a time changes depends on the moment, so only its presence counts.
+        return value.isoformat()
     if isinstance(value, list):
         return list(map(_cell, value))
     text = value.hex() if isinstance(value, bytes) else str(value)
@@ -191,6 +201,7 @@ class _Table(NamedTuple):
     columns: list[str]
     key: list[int]
     """The positions of the columns of its primary key."""
+    references: dict[str, str]
 
 
 class Scanner(Protocol):
@@ -198,6 +209,9 @@ class Scanner(Protocol):
 
     columns_sql: str
     """Lists the name of each table, its quoted name, each column, and whether that is in the primary key."""
+
+    references_sql: str
+    """Lists the quoted name of a table, a column of a foreign key, and the plain name of its target."""
 
     catalogue_sql: str
     """Returns something else as soon as there is a new table."""
@@ -227,6 +241,10 @@ class PostgreSqlScanner:
             AND nspname !~ '^(pg_|information_schema$)'
             AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
         ORDER BY c.oid, attnum"""
+    references_sql = """
+        SELECT conrelid::regclass::text, attname::text, relname::text
+        FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid AND attnum = ANY(conkey)
+            JOIN pg_class c ON c.oid = confrelid"""
     catalogue_sql = (
         "SELECT count(*), max(oid), sum(relnatts) FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't'"
     )
@@ -261,14 +279,17 @@ class MariaDbScanner:
     """Rows have no version, so the fingerprint is a checksum of all their values."""
 
     _NAME = "IF(table_schema <=> DATABASE(), table_name, CONCAT(table_schema, '.', table_name))"
+    _SOURCE = "CONCAT('`', REPLACE(table_schema, '`', '``'), '`.`', REPLACE(table_name, '`', '``'), '`')"
     _IS_USERS = "table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')"
     _TABLES = f"information_schema.tables WHERE {_IS_USERS} AND table_type = 'BASE TABLE'"
     columns_sql = f"""
-        SELECT {_NAME}, CONCAT('`', REPLACE(table_schema, '`', '``'), '`.`', REPLACE(table_name, '`', '``'), '`'),
-            column_name, column_key = 'PRI'
+        SELECT {_NAME}, {_SOURCE}, column_name, column_key = 'PRI'
         FROM information_schema.columns
         WHERE {_IS_USERS} AND (table_schema, table_name) IN (SELECT table_schema, table_name FROM {_TABLES})
         ORDER BY table_schema, table_name, ordinal_position"""  # noqa: S608 - only constants.
+    references_sql = f"""
+        SELECT {_SOURCE}, column_name, referenced_table_name FROM information_schema.key_column_usage
+        WHERE {_IS_USERS} AND referenced_table_name IS NOT NULL"""  # noqa: S608
     catalogue_sql = f"SELECT count(*), max(create_time) FROM {_TABLES}"  # noqa: S608
     _last_asked: datetime | None = None
     """On the server's clock."""

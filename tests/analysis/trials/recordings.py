@@ -28,8 +28,8 @@ from chaosctl.analysis.trials.rows import CALL_LABEL, Flattener
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 NOW_S = 1_800_000_000
-OWN_ID, EARLIER_ID = "u1aaaaaaaaaaaaaa", "u2bbbbbbbbbbbbbb"
-FLATTENER = Flattener(own_ids=[OWN_ID], all_ids=[OWN_ID, EARLIER_ID], now_s=NOW_S)
+OWN_ID, EARLIER_ID, LATE_ID = "u1aaaaaaaaaaaaaa", "u2bbbbbbbbbbbbbb", "u3cccccccccccccc"
+FLATTENER = Flattener(own_ids=[OWN_ID], all_ids=[OWN_ID, EARLIER_ID, LATE_ID], now_s=NOW_S, unsettled_ids=[LATE_ID])
 
 PAY, CANCEL = "POST /pay", "POST /cancel"
 OK, CONFLICT, UNAUTHORIZED = Answer(status="200"), Answer(status="409"), Answer(status="401")
@@ -65,9 +65,11 @@ def changed(table, **columns) -> Change:
     return FLATTENER.change("table", table, *({name: pair[side] for name, pair in pairs.items()} for side in (0, 1)))
 
 
-def key(name, old, value, *, expires=False) -> Change:
+def key(name, old, value, *, expires=False, is_fleeting=True) -> Change:
     rows = (None if each is None else {"expires": expires, "value": each} for each in (old, value))
-    return msgspec.structs.replace(FLATTENER.change("redis", name, *rows), expires=expires)
+    return msgspec.structs.replace(
+        FLATTENER.change("redis", name, *rows), expires=expires, is_fleeting=expires and is_fleeting
+    )
 
 
 def call(stub="bank", idempotency_key=0, store="call", **body) -> Change:
@@ -88,6 +90,8 @@ def effect(name, request_id=OWN_ID) -> Change:
 def message(source="api", dest="db", label="SELECT", **fields) -> UsualMessage:
     return UsualMessage(source=source, dest=dest, label=label, **fields)
 
+
+COMMIT = message(label="CALL pay", writes=["pay()"], commits=True)
 
 # Runs.
 
@@ -165,7 +169,8 @@ class Run:
 
     def verdict(self) -> str:
         """Return "pass", "remark", or the symptom, such as "lost: orders". A doubt adds a question mark."""
-        _, symptom, remarks = self.judgement()
+        judgement = self.judgement()
+        symptom, remarks = judgement.symptom, judgement.remarks
         if not symptom:
             return "remark" if remarks else "pass"
         return f"{symptom.kind}{'?' * bool(symptom.doubt)}: {', '.join(symptom.subjects)}".removesuffix(": ")
@@ -173,7 +178,7 @@ class Run:
 
 def app(changes: Changes, answer=OK, request: dict | None = None, others=(), **warm_up) -> Run:
     """Return a run with three samples of PAY. `request` has fields of `KnownRequest`, and `warm_up` of `WarmUp`."""
-    requests = [KnownRequest(name=PAY, **request or {}), *others]
+    requests = [KnownRequest(name=PAY, **{"messages": [COMMIT]} | (request or {})), *others]
     return Run(WarmUp(services=SERVICES, requests=requests, **warm_up)).sampled([PAY], changes, answer)
 
 

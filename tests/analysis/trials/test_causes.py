@@ -4,7 +4,7 @@ import pytest
 
 from chaosctl.analysis.history.trials import Trial, WarmUp
 from chaosctl.analysis.trials.causes import Cause, group_by_cause, suspect_of
-from chaosctl.analysis.trials.judge import Symptom
+from chaosctl.analysis.trials.symptoms import Symptom
 from tests.analysis.trials.recordings import CANCEL, CRASH, DELAY, PAY, RESET, SERVICES
 
 
@@ -21,24 +21,25 @@ def crash(service, **keys):
 CAUSES = {
     "POST /pay, doubled: a, b": suspect("doubled", "b a", [f"{PAY} #2"]),
     "POST /cancel and POST /pay, race: a": suspect("race", "a", [PAY, CANCEL], DELAY),
-    "missing: a": suspect("half done", "a"),
-    "missing: b": suspect("lost", "b", fault=CRASH),
-    "lost in a crash of db: a": suspect("lost", "a", fault=crash("db")),
-    "lost in a crash of broker": suspect("wiped", "a", fault=crash("broker")),
+    "POST /pay, half done: a": suspect("half done", "a"),
+    "POST /pay, lost: a": suspect("lost", "a", fault=CRASH),
+    "POST /cancel, lost: a": suspect("lost", "a", [CANCEL]),
+    "POST /pay, lost in a crash of db: a": suspect("lost", "a", fault=crash("db")),
+    "POST /pay, lost in a crash of broker": suspect("harms others", "a", fault=crash("broker")),
     "POST /pay, doubled: a": suspect("doubled", "a", fault=crash("db")),
-    "wiped after crash of api: a": suspect("wiped", "a", fault=CRASH),
+    "POST /pay, harms others: a": suspect("harms others", "a", fault=CRASH),
     "stuck after reset between api and db": suspect("stuck"),
     "stuck after resets between worker and db": suspect("stuck", fault={"from": "worker", "to": "db", "burst": 3}),
-    "no timeout: bank": suspect("hangs", "bank"),
+    "POST /pay, hangs: bank": suspect("hangs", "bank"),
     "POST /pay, scenario fails after a fault between api and db": suspect("scenario fails"),
     "POST /pay, scenario fails after a race": suspect("scenario fails", "", [PAY, PAY], DELAY),
 }
 
 
 @pytest.mark.parametrize("name", CAUSES)
-def test_cause_has_a_name_that_accepts_it_and_no_other(name):
-    assert str(CAUSES[name].cause) == name
-    assert [other for other, each in CAUSES.items() if each.cause.accepted_as({name: ""})] in (
+def test_suspect_has_a_key_that_accepts_it_and_no_other(name):
+    assert str(CAUSES[name].key) == name
+    assert [other for other, each in CAUSES.items() if each.key.accepted_as({name: ""})] in (
         [name],
         [name, "POST /pay, doubled: a"],  # Less damage of the same kind.
     )
@@ -49,7 +50,7 @@ def test_fault_may_name_several_services():
 
 
 def test_server_that_forgets_is_explained():
-    assert CAUSES["lost in a crash of broker"].symptom.details == ["It keeps nothing on disk."]
+    assert CAUSES["POST /pay, lost in a crash of broker"].symptom.details == ["It keeps nothing on disk."]
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,21 @@ from chaosctl.analysis.history.trials import KnownRequest, Outage
 from chaosctl.analysis.trials.exploration import judge_exploration
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import ExpectTable
-from tests.analysis.trials.recordings import CANCEL, CONFLICT, ERROR, OK, PAY, app, changed, key, message, new, traced
+from tests.analysis.trials.recordings import (
+    CANCEL,
+    COMMIT,
+    CONFLICT,
+    ERROR,
+    OK,
+    PAY,
+    app,
+    call,
+    changed,
+    key,
+    message,
+    new,
+    traced,
+)
 
 ORDER, FEED = new("orders", total=5), new("feed", kind="order")
 SHOP = app([ORDER, FEED]).twice([ORDER, FEED], OK, CONFLICT)
@@ -47,7 +61,7 @@ def test_pass_says_how_many_trials_have_happened():
 STUCK = SHOP.fault([ORDER, FEED], outage=Outage(what="500", did_restart_help=True, is_proven=True))
 LATE = SHOP.fault([ORDER], pending="1 in jobs")
 BOTH_BUGS = NO_FEED.fault([ORDER, ORDER, FEED])
-FEED_IS_KNOWN = {"accept": {"missing: feed": "It is only a feed."}}
+FEED_IS_KNOWN = {"accept": {"POST /pay, lost: feed": "It is only a feed."}}
 
 FINDINGS = {
     "confirmed": (NO_FEED, NO_FEED, {}, "fail", ["fail missing: feed x1"]),
@@ -140,9 +154,27 @@ def test_unconfirmed_finding_says_why(again, reason):
 
 
 def test_accepted_findings_are_counted_and_a_stale_line_is_named():
-    result = explore(NO_FEED.fault([ORDER]), expect={"accept": {"missing: feed": "Known.", "missing: x": "Old."}})
-    assert result.accepted == ["missing: feed (2 trials): Known.", "missing: x (no trial showed it): Old."]
+    result = explore(
+        NO_FEED.fault([ORDER]), expect={"accept": {"POST /pay, lost: feed": "Known.", "missing: x": "Old."}}
+    )
+    assert result.accepted == ["POST /pay, lost: feed (2 trials): Known.", "missing: x (no trial showed it): Old."]
     assert result.why.endswith("except 2 with an accepted finding.")
+
+
+def test_question_is_unknown_until_its_line_answers_it_and_that_hides_nothing_else():
+    rows = [ORDER, FEED, new("refunds", amount=5)]
+    result = explore(SHOP.fault(rows))
+    (finding,) = result.findings
+    assert (result.verdict, finding.rows[1]) == ("unknown", ("refunds, new rows", "1 (amount 5)", "0"))
+    assert result.why.endswith("May the request leave that in refunds, beside its usual work?")
+    answer = {"accept": dict.fromkeys(finding.keys, "It is a gift.")}
+    assert explore(SHOP.fault(rows), expect=answer).verdict == "pass"
+    assert explore(SHOP.fault(rows[1:]), expect=answer).findings[0].keys == ["POST /pay, lost: orders"]
+
+
+def test_accepted_symptom_hides_no_other_of_its_trial():
+    run = SHOP.fault([ORDER], scenario_output=["assert 1 == 2"])
+    assert explore(run, again=run, expect=FEED_IS_KNOWN).why == "The scenario fails: assert 1 == 2"
 
 
 def test_each_instance_is_judged_by_its_own_samples():
@@ -171,7 +203,7 @@ def test_exit_code_follows_the_expected_verdict_and_an_interruption():
     ],
 )
 def test_other_checks_count_unless_an_accepted_finding_explains_them(run, checks, verdict):
-    accept = {"missing: feed": "", "stuck after reset between api and db": ""}
+    accept = {"POST /pay, lost: feed": "", "stuck after reset between api and db": ""}
     assert explore(run, checks=checks, expect={"accept": accept}).verdict == verdict
 
 
@@ -180,15 +212,19 @@ def test_other_checks_count_unless_an_accepted_finding_explains_them(run, checks
 MISSED = RIGHT.fault([], missed="it did not come")
 
 
-def with_cancel(*messages, changes=(), **warm_up):
+def with_cancel(*messages, changes=(), unread=(), **warm_up):
     """Return a run in which the trials of both requests are right."""
-    run = app([ORDER], others=[KnownRequest(name=CANCEL, messages=list(messages))], **warm_up)
+    run = app(
+        [ORDER], others=[KnownRequest(name=CANCEL, messages=list(messages), unread_stores=dict(unread))], **warm_up
+    )
     return run.sampled([CANCEL], list(changes)).fault([ORDER]).fault(list(changes), requests=[CANCEL])
 
 
 def write(table):
     return message(label=f"UPDATE {table}", writes=[table], commits=True)
 
+
+SQLITE = with_cancel(write("feed"), changes=[FEED], unread={"app.db": "is a SQLite file"})
 
 GAPS = {
     "no time was left": (RIGHT, {"left": "ab", "why_stopped": "time was up"}, "2 trials did not run, because time"),
@@ -197,8 +233,19 @@ GAPS = {
     "unread changes": (SHOP.fault([], ERROR, unread="db is down."), {}, "could not be read: db is down."),
     "nothing to compare": (app([]).fault([]), {}, "No request changes a table"),
     "all is ignored": (RIGHT, {"expect": {"ignore": ["*"]}}, "No request changes a table"),
-    "a server that cannot be read": (with_cancel(message(dest="broker", commits=True)), {}, "commits to broker"),
-    "a table that is not read": (with_cancel(write("hidden"), tables=["orders"]), {}, "commits to hidden"),
+    "a server that cannot be read": (SQLITE, {}, "POST /cancel uses app.db, which is a SQLite file."),
+    "a change without a commit": (with_cancel(changes=[FEED]), {}, "changes feed without a commit"),
+    "a write that is rolled back": (
+        with_cancel(message(label="INSERT feed", writes=["feed"]), changes=[FEED]),
+        {},
+        "without a commit",
+    ),
+    "a call that is sometimes doubled": (
+        app(lambda n: [ORDER, *[call()] * (1 + n % 2)]).fault([ORDER, call()]),
+        {},
+        "That may be the bug",
+    ),
+    "a table that is not read": (with_cancel(write("hidden"), tables=["orders"]), {}, "writes to hidden"),
     "a table that is too large": (with_cancel(write("big"), changes=[FEED], too_large=["big"]), {}, "writes to big"),
     "a gap of the warm-up": (with_cancel(gaps=["No fault can aim at it."]), {}, "No fault can aim at it."),
     "traffic that bypasses us": (
@@ -234,6 +281,10 @@ def test_commit_needs_one_trial_that_has_happened():
     assert gaps[1:] == ["A trial did not happen: trial 1. The reason: it did not come."]
 
 
+def test_store_that_the_file_ignores_is_no_gap():
+    assert explore(SQLITE, expect={"ignore": ["app.db"]}).verdict == "pass"
+
+
 def test_gap_hides_no_failure():
     assert explore(NO_FEED, again=NO_FEED, left="a").verdict == "fail"
 
@@ -244,7 +295,7 @@ PAIR = (
     app(
         [ORDER],
         request={"neighbours": {CANCEL: "", "GET /x": "it needs the answer"}},
-        others=[KnownRequest(name=CANCEL)],
+        others=[KnownRequest(name=CANCEL, messages=[COMMIT])],
     )
     .sampled([CANCEL], [FEED])
     .twice([ORDER] * 2)
@@ -280,14 +331,24 @@ def test_all_that_was_not_compared_is_said():
         return [new("orders", id=number, total=5), key("queue", None, "job"), *[new("metrics")] * number]
 
     others = [KnownRequest(name=CANCEL), KnownRequest(name="buy", has_outcomes=True)]
-    run = app(rows, others=others, idle_changes=[changed("beats", n=(1, 2))], too_large=["big"])
-    run = run.sampled([CANCEL], []).fault(rows(9)).fault([], requests=[CANCEL]).fault([], requests=["buy"])
+    beat = changed("beats", n=(1, 2))
+    publish = message(dest="broker", label="publish news", commits=True, exchange=1)
+    request = {"messages": [COMMIT, publish, message(label="LPUSH queue", writes=["queue"])]}
+    run = app(rows, request=request, others=others, idle_changes=[beat], too_large=["big"], polled=["queue"])
+    run = (
+        run.sampled([CANCEL], [])
+        .sampled(["buy"], [])
+        .fault([*rows(2), beat])
+        .fault([], requests=[CANCEL])
+        .fault([], requests=["buy"])
+    )
     assert explore(run, expect={"ignore": ["audit"]}).not_compared == {
         "Tables whose number of changes varies": ["metrics"],
         "Values that vary without a fault, such as IDs": ["orders.id"],
-        "Requests without a change that could be compared": [CANCEL],
+        "Requests without a change that could be compared": [CANCEL, "buy"],
+        "Commits that name no table or key, apart from what follows from them": ["broker: publish news"],
         "All but the effects, because there are several outcomes": ["buy"],
-        "Tables that the idle application changes": ["beats"],
+        "What the idle application changes too": ["beats"],
         "Redis keys that may be a queue": ["queue"],
         "Tables that are too large": ["big"],
         "expect.ignore": ["audit"],

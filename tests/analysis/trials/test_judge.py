@@ -8,6 +8,7 @@ import pytest
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.trials import Answer, KnownEffect, KnownRequest, Outage, Sample, TracedId
 from chaosctl.analysis.trials.judge import judge_trials
+from chaosctl.analysis.trials.rows import Redactor
 from tests.analysis.trials.recordings import (
     CANCEL,
     CONFLICT,
@@ -16,6 +17,7 @@ from tests.analysis.trials.recordings import (
     DELAY,
     EARLIER_ID,
     ERROR,
+    LATE_ID,
     NOW_S,
     OK,
     OWN_ID,
@@ -79,7 +81,7 @@ VALUES = {
         SHOP.fault([PAYMENT, changed("orders", state=("open", "paid"), total=(5, 9))]),
         "doubled: orders",
     ),
-    "a varying number of rows": (UNSTEADY.fault([PAYMENT, *[new("metrics", value=1)] * 9]), "pass"),
+    "a varying number of rows": (UNSTEADY.fault([PAYMENT, *[new("metrics", value=1)] * 9]), "varies more?: metrics"),
     "a table beside that one": (UNSTEADY.fault([PAYMENT, PAYMENT]), "doubled: payments"),
     "rows in another order": (SHOP.fault([PAID, PAYMENT]), "pass"),
     "the right values in the wrong rows": (
@@ -137,6 +139,61 @@ COUNTS = (
     | lost_update("bytes", 5 * 10**9, 1)
 )
 
+DAY_S = 86400
+
+
+def until(old_s, new_s):
+    return [changed("members", until=(old_s and NOW_S + old_s, NOW_S + new_s))]
+
+
+def month(old, step):
+    return [changed("members", until=tuple(f"2027-{each:02}-15" for each in (old, old + step)))]
+
+
+def invoices(*numbers):
+    return [new("invoices", number=number) for number in numbers]
+
+
+def last_post(old, value, *tables):
+    row = changed("boards", last=(old, value))
+    row.newest_of = {"last": list(tables)}
+    return [row]
+
+
+def redacted(*rows):
+    return REDACTOR.redact(rows)
+
+
+REDACTOR = Redactor()
+EXPIRY = app(lambda n: until(None, 30 * DAY_S + n))
+AUCTION = app(lambda n: until(60 * n + 60, 60 * n + 120))
+SLIDING = app(lambda n: [PAID, *until(DAY_S - 7 * n, DAY_S)][: 1 + (n > 1)])
+MONTHLY = app(lambda n: month(n + 1, 1))
+NUMBERED = app(invoices).twice(lambda n: invoices(10 + n, 20 + n))
+BOARD = app(lambda n: last_post(n, n + 1, "posts"))
+MEMO = app(lambda n: redacted(new("memos", text=f"order {n}: -5")))
+WALLET = app(lambda n: redacted(changed("wallets", sum=(f"{n}.50", f"{n + 1}.50"))))
+
+RELATIONS = {
+    "an expiry a minute later": (EXPIRY.fault(until(None, 30 * DAY_S + 60)), "pass"),
+    "an expiry a day later": (EXPIRY.fault(until(None, 31 * DAY_S)), "lost: members"),
+    "a time takes its step": (AUCTION.fault(until(9000, 9060)), "pass"),
+    "a time takes two steps": (AUCTION.fault(until(9000, 9120)), "lost: members"),
+    "a sliding expiry": (SLIDING.fault([PAID, *until(DAY_S - 99, DAY_S)]), "pass"),
+    "a time that no sample moves": (SLIDING.fault([PAID, *until(DAY_S, 2 * DAY_S)]), "doubled: members"),
+    "a month of another length": (MONTHLY.fault(month(6, 1)), "pass"),
+    "two months": (MONTHLY.fault(month(6, 2)), "lost: members"),
+    "two numbers": (NUMBERED.race(invoices(7, 8)), "pass"),
+    "one number twice": (NUMBERED.race(invoices(7, 7)), "race: invoices"),
+    "numbers that repeat without a race": (app(invoices).twice(invoices(1, 2)).race(invoices(7, 7)), "pass"),
+    "a gap in a sequence": (BOARD.fault(last_post(5, 7, "posts")), "pass"),
+    "a count beyond the newest row": (BOARD.fault(last_post(5, 7, "users")), "doubled: boards"),
+    "a text with its sign": (MEMO.fault(redacted(new("memos", text="order 9: -5"))), "pass"),
+    "a text without its sign": (MEMO.fault(redacted(new("memos", text="order 9: 5"))), "lost: memos"),
+    "an amount in a text": (WALLET.fault(redacted(changed("wallets", sum=("-0.50", "0.50")))), "pass"),
+    "another amount in a text": (WALLET.fault(redacted(changed("wallets", sum=("1.50", "3.50")))), "doubled: wallets"),
+}
+
 # What a fault may leave.
 
 REPEATABLE = app([PAYMENT]).twice([PAYMENT] * 2)
@@ -158,7 +215,7 @@ FAULTS = {
     "a retry does it once": (REPEATABLE.fault([PAYMENT], ERROR, OK), "pass"),
     "a retry does it again": (REPEATABLE.fault([PAYMENT] * 2, ERROR, OK), "pass"),
     "a retry does it three times": (REPEATABLE.fault([PAYMENT] * 3, ERROR, OK), "doubled: payments"),
-    "a retry succeeds with nothing": (REPEATABLE.fault([], ERROR, OK), "half done: payments"),
+    "a retry succeeds with nothing": (REPEATABLE.fault([], ERROR, OK), "lost: payments"),
     "twice without a retry": (REPEATABLE.fault([PAYMENT] * 2), "doubled: payments"),
     "an idempotent retry does it once": (ONCE_ONLY.fault([PAYMENT], ERROR, OK), "pass"),
     "an idempotent retry does it again": (ONCE_ONLY.fault([PAYMENT] * 2, ERROR, OK), "doubled: payments"),
@@ -244,10 +301,9 @@ RACES = {
     ),
     "together, one fails and does nothing": (together(REFUNDING, [PAYMENT, PAID], OK, ERROR), "remark"),
     "together, the other has failed": (together(REFUNDING, [PAYMENT, PAID], ERROR, OK), "race: orders, payments"),
-    "a double click is answered alike": (code(CONFLICT).race([USED]), "remark"),
+    "a double click is answered alike": (code(CONFLICT).race([USED]), "succeeds twice?: answers"),
     "a code gives two sessions": (code(CONFLICT).race([USED], *SESSIONS), "race: answers"),
-    "a code passes a 401 twice": (code(UNAUTHORIZED).race([USED]), "race: answers"),
-    "a write passes a 412 twice": (code(Answer(status="412")).race([USED]), "race: answers"),
+    "a code passes a 401 twice": (code(UNAUTHORIZED).race([USED]), "succeeds twice?: answers"),
     "a code works once": (code(UNAUTHORIZED).race([USED], UNAUTHORIZED, OK), "pass"),
     "a code may work twice": (code(OK).race([USED], *SESSIONS), "pass"),
     "GraphQL refuses one": (code(ERRORS, DATA).race([USED], ERRORS, DATA), "pass"),
@@ -257,6 +313,10 @@ RACES = {
     ),
     "both failed logins count": (LOGIN.race([changed("users", failures=(0, 2))], *[UNAUTHORIZED] * 2), "pass"),
     "one failed login counts": (LOGIN.race([changed("users", failures=(0, 1))], *[UNAUTHORIZED] * 2), "race: users"),
+    "a valid request is refused": (REPEATABLE.race([PAYMENT], UNAUTHORIZED, OK), "refused: answers"),
+    "both are refused for good": (GUARDED.race([], UNAUTHORIZED, UNAUTHORIZED), "refused: answers"),
+    "the loser gets another refusal": (GUARDED.race([PAYMENT, PAID], UNAUTHORIZED, OK), "pass"),
+    "an answer that no order gives": (REPEATABLE.race([PAYMENT], ERRORS, OK), "other answer?: answers"),
     "a server error": (REPEATABLE.race([PAYMENT], OK, ERROR), "remark"),
     "a server error with a part": (GUARDED.race([PAYMENT, PAYMENT, PAID], OK, ERROR), "race: payments"),
     "a deadlock reaches the client": (REPEATABLE.race([PAYMENT], OK, ERROR, has_deadlock=True), "deadlock"),
@@ -270,7 +330,8 @@ RACES = {
 
 # Work of others.
 
-OTHERS_PAYMENT = new("payments", amount=5, state="paid", owner=EARLIER_ID)
+OTHERS_PAYMENT = new("payments", amount=5, state="paid", owner=LATE_ID)
+JOBS = {"polled": ["jobs"], "request": {"is_async": True, "messages": [message(label="INSERT jobs", writes=["jobs"])]}}
 JOB_DONE = changed("jobs", state=("waiting", "done"))
 HEARTBEAT = changed("workers", beats=(1, 2))
 BOOT = new("payments", amount=0, state="boot")
@@ -300,7 +361,19 @@ OTHERS = {
     "a shared row is wrong": (SHARING.fault([shared(2)]), "doubled: products"),
     "a shared row is right in a race": (together(SHARING, [shared(1), CANCELLED]), "pass"),
     "a shared row is wrong in a race": (together(SHARING, [shared(2), CANCELLED]), "race: products"),
-    "an earlier job ends": (app([PAID], polled=["jobs"]).fault([PAID, JOB_DONE, gone("jobs", a=1)]), "pass"),
+    "an earlier job ends": (app([PAID], **JOBS).fault([PAID, JOB_DONE, gone("jobs", a=1)]), "pass"),
+    "a gauge makes no queue": (app([PAID], polled=["jobs"]).fault([PAID, JOB_DONE]), "doubled: jobs"),
+    "a finished request gets a second row": (
+        SHOP.fault([PAYMENT, PAID, new("payments", owner=EARLIER_ID)]),
+        "harms others: payments",
+    ),
+    "its row changes": (SHOP.fault([PAYMENT, PAID, shared(1)]), "harms others: products"),
+    "that may be a timer": (app([PAID], polled=["products"]).fault([PAID, shared(1)]), "touches others?: products"),
+    "a heartbeat excuses no other column": (
+        app([PAID], idle_changes=[HEARTBEAT]).fault([PAID, changed("workers", credit=(1, 2))]),
+        "doubled: workers",
+    ),
+    "a timer's rows hide none of ours": (app([PAYMENT], idle_changes=[BOOT]).fault([BOOT]), "lost: payments"),
     "a table that nobody polls": (app([PAID]).fault([PAID, JOB_DONE]), "doubled: jobs"),
     "our own job does not end": (app([PAID, JOB_DONE], polled=["jobs"]).fault([PAID]), "lost: jobs"),
     "a heartbeat": (app([PAID], idle_changes=[HEARTBEAT]).fault([PAID, HEARTBEAT]), "pass"),
@@ -319,9 +392,12 @@ OTHERS = {
     ),
     "a crash wipes earlier rows": (
         SHOP.fault([PAYMENT, PAID, gone("payments", owner=EARLIER_ID)], fault=CRASH),
-        "wiped: payments",
+        "harms others: payments",
     ),
-    "earlier rows go without a crash": (SHOP.fault([PAYMENT, PAID, gone("payments", owner=EARLIER_ID)]), "pass"),
+    "earlier rows go without a crash": (
+        SHOP.fault([PAYMENT, PAID, gone("payments", owner=EARLIER_ID)]),
+        "harms others: payments",
+    ),
     "earlier rows go all the time": (
         app([PAYMENT], idle_changes=[gone("payments", a=1)]).fault(
             [PAYMENT, gone("payments", owner=EARLIER_ID)], fault=CRASH
@@ -334,6 +410,8 @@ OTHERS = {
 
 BASKET = key("basket:{id}", None, "book")
 CACHED = key("user:{id}", None, "Ann", expires=True)
+SESSION = key("user:{id}", None, "Ann", expires=True, is_fleeting=False)
+SHOW = KnownRequest(name="GET /me", is_safe=True, messages=[message(reads=["user:*", "users"], writes=["user:*"])])
 LOCK = key("lock:{id}", None, 1)
 
 
@@ -367,31 +445,42 @@ OUTSIDE = {
         app([hits(1)], request=IDEMPOTENT).fault([hits(2)], ERROR, ERROR, OK),
         "doubled: hits:{id}",
     ),
-    "Redis counts an attempt that the database rolls back": (app([PAID, hits(1)]).fault([hits(1)], ERROR), "pass"),
+    "Redis counts an attempt that the database rolls back": (
+        app([PAID, hits(1)]).fault([hits(1)], ERROR),
+        "instead?: hits:{id}",
+    ),
     "a shared key of the API": (with_key("api").fault([hits(2, "total")]), "doubled: total"),
-    "a shared key of a worker": (with_key("worker").fault([hits(2, "total")]), "pass"),
+    "a shared key of a worker": (with_key("worker").fault([hits(2, "total")]), "doubled: total"),
     "a key in the script of a queue": (with_jobs("script a1(3) jobs").fault([hits(2, "total")]), "pass"),
     "a key beside a queue": (with_jobs("EXEC (INCR total, LPUSH jobs)").fault([hits(2, "total")]), "doubled: total"),
     "a shared key that is polled": (with_key("api", polled=["total"]).fault([hits(2, "total")]), "pass"),
     "a key that expires is missing": (app([PAID, CACHED]).fault([PAID]), "pass"),
     "a key that expires is left": (app([PAID]).fault([PAID, CACHED]), "pass"),
+    "a key that lasts for days is missing": (app([PAID, SESSION]).fault([PAID]), "differs?: user:{id}"),
+    "a read fills it again": (app([PAID, SESSION], others=[SHOW], tables=["users"]).fault([PAID]), "pass"),
     "a key lacks its expiry": (RATE_LIMIT.fault([hits(1)]), "lost: hits:{id}"),
     "a rate limit counts a retry": (RATE_LIMIT.fault([hits(2, expires=True)]), "pass"),
     "a rate limit wins a race": (RATE_LIMIT.race([hits(2, expires=True)]), "pass"),
     "a rate limit loses a race": (RATE_LIMIT.race([hits(1, expires=True)]), "race: hits:{id}"),
-    "a cache is not filled": (with_cache("basket:*", "orders").fault([PAID]), "pass"),
+    "a key that may be a cache is not filled": (
+        with_cache("basket:*", "orders").fault([PAID]),
+        "differs?: basket:{id}",
+    ),
     "a cache is filled wrongly": (
         with_cache("basket:*", "orders").fault([PAID, key("basket:{id}", None, "pen")]),
         "lost: basket:{id}",
     ),
     "a key that nobody looks up is no cache": (with_cache("orders").fault([PAID]), "lost: basket:{id}"),
     "a key without a table is no cache": (with_cache("basket:*").fault([PAID]), "lost: basket:{id}"),
-    "a lock refuses the retry": (SHOP.fault([LOCK], ERROR, CONFLICT), "doubled: lock:{id}"),
-    "a lock refuses all retries": (SHOP.fault([LOCK], ERROR, *[CONFLICT] * 4), "doubled: lock:{id}"),
-    "a lock is left after the work": (SHOP.fault([PAYMENT, PAID, LOCK], ERROR, CONFLICT), "remark"),
+    "a lock refuses the retry": (SHOP.fault([LOCK], ERROR, CONFLICT), "half done: lock:{id}, orders, payments"),
+    "a lock refuses all retries": (
+        SHOP.fault([LOCK], ERROR, *[CONFLICT] * 4),
+        "half done: lock:{id}, orders, payments",
+    ),
+    "a lock is left after the work": (SHOP.fault([PAYMENT, PAID, LOCK], ERROR, CONFLICT), "extra?: lock:{id}"),
     "a second call": (app([call(amount=5)]).fault([call(amount=5)] * 2), "doubled: bank"),
     "a call with another body": (app([call(amount=5)]).fault([call(amount=0)]), "lost: bank"),
-    "a call that no sample makes": (app([PAID]).fault([PAID, call(amount=5)]), "doubled: bank"),
+    "a call that no sample makes": (app([PAID]).fault([PAID, call(amount=5)]), "extra?: bank"),
     "the same idempotency key": (CHARGE.fault([call(amount=5, idempotency_key=7)] * 2), "remark"),
     "a new idempotency key": (CHARGE.fault([call(amount=5, idempotency_key=n) for n in (7, 8)]), "doubled: bank"),
     "the same key with another body": (
@@ -402,7 +491,7 @@ OUTSIDE = {
     "a second mail after a hold": (MAILER.fault([PAID, WELCOME, WELCOME], fault=DELAY), "doubled: smtp"),
     "a second mail after a hang": (MAILER.fault([PAID, WELCOME, WELCOME], fault=DELAY | {"hang": True}), "remark"),
     "a second mail in a race": (MAILER.race([PAID, WELCOME, WELCOME], OK, CONFLICT), "race: smtp"),
-    "another mail": (MAILER.fault([PAID, WELCOME, mail(text="Sorry")]), "doubled: smtp"),
+    "another mail": (MAILER.fault([PAID, WELCOME, mail(text="Sorry")]), "extra?: smtp"),
     "a lost mail": (MAILER.fault([PAID]), "lost: smtp"),
     "a second mail excuses no second row": (MAILER.fault([PAID, PAID, WELCOME, WELCOME]), "doubled: orders"),
 }
@@ -422,7 +511,7 @@ def job(**columns):
     return new("jobs", **{"state": "done", "tries": 1, "price": 5} | columns)
 
 
-QUEUE = app([job(), PAYMENT], polled=["jobs"])
+QUEUE = app([job(), PAYMENT], **JOBS)
 
 EXCUSES = {
     "an allowed duplicate": (receipts(may_repeat=True).fault([PAYMENT, *RECEIPT * 3]), "pass"),
@@ -434,21 +523,31 @@ EXCUSES = {
     ),
     "it excuses no loss": (receipts(may_repeat=True).fault([PAYMENT]), "lost: receipt, receipts"),
     "a job counts its retry": (QUEUE.fault([job(tries=2, error="reset"), PAYMENT]), "remark"),
-    "a job counts its first retry": (app([job(tries=0)], polled=["jobs"]).fault([job(tries=1)]), "remark"),
-    "a job begins to count": (app([job(tries=None)], polled=["jobs"]).fault([job(tries=1)]), "remark"),
-    "a job has a 0 where none is usual": (app([job(tries=None)], polled=["jobs"]).fault([job(tries=0)]), "lost: jobs"),
+    "a job counts its first retry": (app([job(tries=0)], **JOBS).fault([job(tries=1)]), "remark"),
+    "a job begins to count": (app([job(tries=None)], **JOBS).fault([job(tries=1)]), "remark"),
+    "a job has a 0 where none is usual": (app([job(tries=None)], **JOBS).fault([job(tries=0)]), "lost: jobs"),
     "a job counts without a fault": (QUEUE.fault([job(tries=2), PAYMENT], fault=DELAY), "doubled: jobs"),
     "a job counts less": (QUEUE.fault([job(tries=0), PAYMENT]), "lost: jobs"),
     "a job has failed": (QUEUE.fault([job(tries=2, state="dead"), PAYMENT]), "lost: jobs"),
     "a retry doubles an amount": (QUEUE.fault([job(tries=2, price=10), PAYMENT]), "doubled: jobs"),
     "a retry doubles a row": (QUEUE.fault([job(tries=2), PAYMENT, PAYMENT]), "doubled: payments"),
+    "a note without a count": (QUEUE.fault([job(error="reset"), PAYMENT]), "differs?: jobs"),
+    "a shared total in a queue's table": (
+        app([changed("jobs", n=(1, 2))], **JOBS).fault([changed("jobs", n=(1, 3))]),
+        "doubled: jobs",
+    ),
+    "two unfinished jobs are late": (
+        QUEUE.fault([job(state="new"), job(state="new"), PAYMENT], pending="2 in jobs"),
+        "lost?: jobs",
+    ),
+    "a refund beside the goods": (SHOP.fault([PAYMENT, PAID, REFUND], ERROR, OK), "extra?: refunds"),
     "a count in a table that nobody polls": (app([job()]).fault([job(tries=2)]), "doubled: jobs"),
-    "an error is logged": (SHOP.fault([NOTE], ERROR), "remark"),
+    "an error is logged": (SHOP.fault([NOTE], ERROR), "instead?: errors"),
     "the log excuses no loss": (SHOP.fault([NOTE, PAID]), "lost: payments"),
     "a row locks the retry out": (SHOP.fault([NOTE], ERROR, CONFLICT), "half done: errors, orders, payments"),
     "an attempt is marked as failed": (
         SHOP.fault([FAILED, PAYMENT, PAID], ERROR, OK, written_after_fault=["payments"]),
-        "remark",
+        "extra?: payments",
     ),
     "an attempt is left as it was": (SHOP.fault([FAILED, PAYMENT, PAID], ERROR, OK), "doubled: payments"),
     "an attempt is marked as usual": (
@@ -497,7 +596,7 @@ OTHER_SYMPTOMS = {
     "one effect after an error": (traced(1, 0, ERROR), "half done: charge"),
     "the client has repeated it": (traced(2, 2, ERROR, OK), "pass"),
     "the client may repeat it": (traced(2, 2, ERROR, OK, request=IDEMPOTENT), "doubled: charge"),
-    "an earlier request loses an effect": (traced(1, 0, is_earlier=True), "wiped: charge"),
+    "an earlier request loses an effect": (traced(1, 0, is_earlier=True), "harms others: charge"),
     "a stub is given up": (SHOP.fault([], ERROR, fault=HANG), "pass"),
     "a stub is awaited for ever": (SHOP.fault([], ERROR, fault=HANG, hung_s=30), "hangs: bank"),
     "no recovery": (SHOP.fault([PAID], outage=outage(is_proven=True)), "stuck"),
@@ -509,7 +608,7 @@ OTHER_SYMPTOMS = {
     "rows tell more than the scenario": (SHOP.fault([PAID], scenario_output=["failed"]), "lost: payments"),
 }
 
-CASES = VALUES | COUNTS | FAULTS | RACES | OTHERS | OUTSIDE | EXCUSES | OTHER_SYMPTOMS
+CASES = VALUES | COUNTS | RELATIONS | FAULTS | RACES | OTHERS | OUTSIDE | EXCUSES | OTHER_SYMPTOMS
 
 
 @pytest.mark.parametrize(("run", "verdict"), (CASES | IGNORED).values(), ids=CASES | IGNORED)
@@ -532,10 +631,12 @@ def renamed(run, names):
     old = sorted({name for row in rows for name in (row.table, *row.cells)}, reverse=True)
     new_names = {name: names[number % len(names)].format(number) for number, name in enumerate(old)}
     for row in rows:
+        row.newest_of = {new_names[path]: tables for path, tables in row.newest_of.items()}
         row.table, row.cells = new_names[row.table], {new_names[path]: pair for path, pair in row.cells.items()}
     mentions = [run.warm_up.polled, run.warm_up.tables, *(each.tables for each in run.warm_up.effects.values())]
     mentions += [each.written_after_fault for each in run.trials]
-    mentions += [each.reads for request in run.warm_up.requests for each in request.messages]
+    messages = [each for request in run.warm_up.requests for each in request.messages]
+    mentions += [names for each in messages for names in (each.reads, each.writes)]
     for tables in mentions:
         tables[:] = [new_names.get(table, table) for table in tables]
     return run
@@ -560,6 +661,9 @@ TITLES = {
     "a missing effect": '"order" happened without "charge".',
     "no effect after a success": "An acknowledged POST /pay had no effect.",
     "a stub is awaited for ever": "api still waited for bank after 30 s.",
+    "an expiry a day later": "members.until is 31 days ahead. Without a fault, it is 30 days ahead.",
+    "one number twice": "both got the same value. invoices.number is 7, 7. One after the other, it is 10, 20.",
+    "a valid request is refused": "the answers were 401 and 200. One after the other, they are 200 and 200.",
     "no recovery": "the application was stuck until restarted.",
 }
 
@@ -596,8 +700,8 @@ def test_differences_show_the_values_that_tell_something():
     (difference,) = app(rows).fault(rows(7) + rows(8)).judgement().symptom.differences
     assert (difference.name, difference.found, difference.usual) == (
         "payments, new rows",
-        "2 (amount 5, at a time)",
-        "1 (amount 5, at a time)",
+        "2 (amount 5, at now)",
+        "1 (amount 5, at now)",
     )
 
 
@@ -617,15 +721,28 @@ ASYNC_QUEUE = app([job(), PAYMENT], request={"is_async": True}, polled=["jobs"])
     ],
 )
 def test_runner_waits_for_a_job_that_a_program_may_still_pick_up(run, tables):
-    judge, [(trial, symptom, _)] = judge_trials(run.recording(), ())
-    assert judge.unfinished_jobs(trial, symptom) == tables
+    judge, [(trial, symptoms, _)] = judge_trials(run.recording(), ())
+    assert judge.unfinished_jobs(trial, next(iter(symptoms), None)) == tables
 
 
 def test_later_samples_can_show_that_a_value_varies():
-    judge, [(trial, symptom, _)] = judge_trials(app([new("t", day=1)]).fault([new("t", day=2)]).recording(), ())
+    judge, [(trial, [symptom], _)] = judge_trials(app([new("t", day=1)]).fault([new("t", day=2)]).recording(), ())
     judge.samples += app([new("t", day=2)]).samples
     assert symptom
     assert not judge.judge(trial).symptom
+
+
+def test_damage_that_outlasts_a_restart_does_not_become_normal():
+    shop, wrong = app([new("orders", points=10)]), [new("orders", points=0)]
+    series = [Sample(requests=[PAY], answers=[OK], changes=wrong, begins_series=n == 0) for n in range(3)]
+    shop = replace(shop, samples=(*shop.samples, *series))
+    assert shop.fault(wrong, sample_count=3).verdict() == "lost: orders"
+    assert shop.fault([], ERROR, sample_count=3, later_sample=series[1]).verdict() == "stays wrong: orders"
+    assert shop.fault(wrong, sample_count=6).verdict() == "pass", "a later trial is not to blame"
+
+
+def test_missing_work_of_a_worker_names_the_deadline():
+    assert "expect.deadline" in QUEUE.fault([job()]).judgement().symptom.details[-1]
 
 
 # Damaged records.

@@ -41,7 +41,7 @@ CAUSES = {
 def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
     events = list(read_rows(Path(__file__).with_name("recorded") / f"{name}.jsonl.gz", EventRow))
     judge, judgements = judge_trials(replace(RecordingBuilder().call("pay", 0, 1).recording(), events=events), ())
-    suspects = [suspect_of(trial, symptom, judge.warm_up) for trial, symptom, _ in judgements if symptom]
+    suspects = [suspect_of(trial, symptom, judge.warm_up) for trial, symptoms, _ in judgements for symptom in symptoms]
     assert len(judgements) > 20
     assert [(str(cause), len(group)) for cause, group in group_by_cause(suspects).items()][:1] == [
         *CAUSES[name].items()

@@ -5,9 +5,11 @@ import json
 import msgspec
 import pytest
 
+from chaosctl.analysis.history.trials import Moment
 from chaosctl.analysis.trials.rows import Redactor
 from tests.analysis.trials.recordings import EARLIER_ID, FLATTENER, NOW_S, OWN_ID, call, changed, gone, new
 
+NOW = Moment(NOW_S, 0)
 UUID = "0b0e7a52-64a1-4f0e-9d1c-3f6a1e2b7c90"
 
 CELLS = {
@@ -22,16 +24,19 @@ CELLS = {
     "keys that are data": ({"votes": {OWN_ID: "yes", UUID: "no"}}, {"votes.*": "no yes"}),
     "the ID of a request": ({"a": OWN_ID, "b": f"{EARLIER_ID}@x.org"}, {"a": "<id>", "b": "<id>@x.org"}),
     "another UUID": ({"a": UUID}, {"a": UUID}),
-    "dates": ({"a": "2027-01-15T08:00:00.123Z", "b": "at 2027-01-15 08:00+01:00"}, {"a": "<time>", "b": "at <time>"}),
-    "the clock in each unit": (
-        {"s": NOW_S + 0.5, "ms": NOW_S * 10**3, "us": NOW_S * 10**6, "ns": NOW_S * 10**9},
-        dict.fromkeys(("s", "ms", "us", "ns"), "<time>"),
+    "dates": (
+        {"a": "2027-01-15T08:00:00.123Z", "b": "at 2027-01-15 08:00+01:00"},
+        {"a": Moment(NOW_S + 0.123, 0.1), "b": "at <time>"},
     ),
-    "an expiry in a month": ({"a": NOW_S + 30 * 86400}, {"a": "<time>"}),
+    "the clock in each unit": (
+        {"s": NOW_S, "ms": NOW_S * 10**3, "us": NOW_S * 10**6, "ns": NOW_S * 10**9},
+        dict.fromkeys(("s", "ms", "us", "ns"), NOW),
+    ),
+    "an expiry in a month": ({"a": NOW_S + 30 * 86400}, {"a": Moment(NOW_S + 30 * 86400, 30 * 86400)}),
     "large numbers that are no time": ({"a": 5 * 10**9, "b": 10**9 + 1}, {"a": 5e9, "b": 1e9 + 1}),
     "names decide nothing": (
         {"created_at": 3, "id": 4, "amount": NOW_S},
-        {"created_at": 3, "id": 4, "amount": "<time>"},
+        {"created_at": 3, "id": 4, "amount": NOW},
     ),
     "numbers that JSON cannot store": ({"a": float("nan"), "b": 10**30}, {"a": "nan", "b": str(10**30)}),
 }
@@ -60,7 +65,7 @@ def test_odd_text_can_be_stored_and_stays_short(text):
 
 def test_change_has_only_the_cells_that_differ():
     change = changed("stock", sku="a", count=(10, 8), seen=(NOW_S, NOW_S + 1), sold_at=(None, NOW_S))
-    assert (change.verb, change.cells) == ("changed", {"count": (10, 8), "sold_at": (None, "<time>")})
+    assert (change.verb, change.cells) == ("changed", {"count": (10, 8), "sold_at": (None, NOW)})
     assert (new("t", a=1, b=None).verb, new("t", a=1, b=None).cells) == ("new", {"a": (None, 1)})
     assert (gone("t", a=1).verb, gone("t", a=1).cells) == ("gone", {})
 
@@ -143,7 +148,7 @@ def test_redaction_keeps_what_the_judge_compares():
     first, same, other = (change.cells for change in Redactor().redact(rows))
     assert first == same != other
     assert len(first.pop("body.text")[1].split()) == 2
-    assert [value for _, value in first.values()] == [5, "true", "<id>", "<time>", "POST /charges"]
+    assert [value for _, value in first.values()] == [5, "true", "<id>", NOW, "POST /charges"]
 
 
 def test_output_of_a_scenario_keeps_its_assertion_and_loses_its_tokens():

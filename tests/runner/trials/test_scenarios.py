@@ -66,7 +66,7 @@ def test_the_last_seat_is_sold_twice_and_the_report_shows_the_race():
     assert result["exit_code"] == ExitCode.REGRESSED
     assert "tickets gained 2 rows. One after the other, it gains 1 row." in finding["title"]
     report = run_chaosctl("report").stdout
-    assert all(text in report for text in ("first", "second", "(held)", f'"{finding["cause"]}" = "WHY"'))
+    assert all(text in report for text in ("first", "second", "(held)", f'"{finding["keys"][0]}" = "WHY"'))
 
 
 HANGS_AT_A_POST = """
@@ -103,7 +103,7 @@ def test_a_regression_test_fails_until_the_fix_and_a_finding_can_be_accepted():
     regression_test = shutil.copy(finding["file"], ".")
     assert run_chaosctl("run", regression_test).returncode == ExitCode.REGRESSED
 
-    accepted = explore("tickets.toml", f'--set=expect.accept={{ "{finding["cause"]}" = "We overbook." }}')
+    accepted = explore("tickets.toml", f'--set=expect.accept={{ "{finding["keys"][0]}" = "We overbook." }}')
     assert (accepted["verdict"], accepted["findings"]) == ("pass", [])
     assert "We overbook." in accepted["accepted"][0]
 

@@ -145,7 +145,7 @@ def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accep
     assert finding["cause"] == "lost in a crash of job-queue"
     assert "without `appendonly yes`" in finding["details"][0]
     assert chaosctl("run", finding["file"]).returncode == ExitCode.REGRESSED
-    accept = f'expect.accept."{finding["cause"]}"=known'
+    accept = f'expect.accept."{finding["keys"][0]}"=known'
     assert chaosctl("explore", "compose.yaml", "--set", accept, *command).returncode == ExitCode.PASSED
 
 

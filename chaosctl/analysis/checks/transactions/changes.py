@@ -2,7 +2,10 @@
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.trials.judge import judge_trials
+from chaosctl.analysis.history.trials import Trial
+from chaosctl.analysis.trials.accounting import unread_stores
+from chaosctl.analysis.trials.causes import Suspect, accept_line, suspect_of
+from chaosctl.analysis.trials.judge import Judge, judge_trials
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
 
@@ -17,19 +20,34 @@ class Changes:
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
-        _judge, judgements = judge_trials(recording, recording.info.ignored_changes)
-        if symptoms := [each.symptom for each in judgements if each.symptom]:
-            symptom = min(symptoms, key=lambda symptom: bool(symptom.doubt))
-            others = [each.sentence.format(symptom.reference) for each in symptom.differences[1:]]
-            evidence = map(Evidence, [*symptom.details, *others])
-            if symptom.doubt:
-                return as_suspected(untested(symptom.title, *evidence), symptom.doubt)
-            return violated(symptom.title, *evidence, trials=len(symptoms))
+        judge, judgements = judge_trials(recording, recording.info.ignored_changes)
+        suspects = [suspect_of(each.trial, symptom, judge.warm_up) for each in judgements for symptom in each.symptoms]
+        # The regression test of an accepted finding still fails. But a question needs its answer only once.
+        accept = recording.info.accepted_findings
+        if suspects := [each for each in suspects if not (each.symptom.is_question and each.key.accepted_as(accept))]:
+            return _report(suspects)
+        return _judge_coverage(judge, [each.trial for each in judgements])
 
-        trials = [each.trial for each in judgements]
-        if unread := next((trial.unread for trial in trials if trial.unread), ""):
-            return untested(f"The changes could not be read: {unread}")
-        tried = [trial for trial in trials if not trial.missed]
-        if not tried:
-            return untested(f"The trial did not happen: {trials[0].missed}." if trials else "No trial ran.")
-        return passed(f"{count_text(len(tried), 'trial')} ended as without a fault.", trials=len(tried))
+
+def _report(suspects: list[Suspect]) -> CheckResult:
+    suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
+    symptom = suspect.symptom
+    others = [each.sentence.format(symptom.reference) for each in symptom.differences[1:]]
+    evidence = map(Evidence, [*symptom.details, *others])
+    if symptom.is_question:
+        answer = Evidence(f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}")
+        return untested(f"{symptom.title} {symptom.doubt}", *evidence, answer)
+    if symptom.doubt:
+        return as_suspected(untested(symptom.title, *evidence), symptom.doubt)
+    return violated(symptom.title, *evidence, trials=len({each.name for each in suspects}))
+
+
+def _judge_coverage(judge: Judge, trials: list[Trial]) -> CheckResult:
+    if unread := next((trial.unread for trial in trials if trial.unread), ""):
+        return untested(f"The changes could not be read: {unread}")
+    tried = [trial for trial in trials if not trial.missed]
+    if not tried:
+        return untested(f"The trial did not happen: {trials[0].missed}." if trials else "No trial ran.")
+    if gap := next(unread_stores(judge, [name for trial in tried for name in trial.requests]), ""):
+        return untested(gap)
+    return passed(f"{count_text(len(tried), 'trial')} ended as without a fault.", trials=len(tried))

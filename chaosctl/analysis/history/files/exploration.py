@@ -74,7 +74,10 @@ class Finding(msgspec.Struct, kw_only=True):
     title: str
     verdict: Literal["fail", "unknown"]
     cause: str
-    """Its key in `[expect.accept]`."""
+    keys: list[str]
+    """The keys of `[expect.accept]` that accept all its trials: one for each request and kind of symptom."""
+    question: str = ""
+    """What the user must decide, if the recording cannot tell. Those keys answer it with a yes."""
     requests: list[str]
     faults: list[str]
     """The fault of each of these trials. The fields below are about the first trial."""

@@ -1,0 +1,156 @@
+"""Sets the writes in the traffic of each request against its changes, so that a pass hides nothing.
+
+    a committed write to                    is
+    a table or key that is read             compared. If it changes nothing or is undone, each trial must end so too.
+    one whose changes a rule leaves out     listed under "Not compared", with that rule's reason
+    no table or key, such as a publish      listed there too
+    anything else                           a *gap*, which prevents a pass
+
+The other way round, a change without a commit in the traffic is a gap, because no fault has aimed at it.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from chaosctl.analysis.history.trials import CLIENTS, Change, KnownRequest, Sample, Trial, UsualMessage
+from chaosctl.analysis.trials.comparison import Comparison
+from chaosctl.analysis.trials.normal import Normal, Scope, is_among
+
+HOW_TO_GO_ON = 'Declare an effect for it in [expect.effects], or add "{}" to expect.ignore.'
+
+
+class Account:
+    """Collects that for all instances of a search."""
+
+    def __init__(self, ignore: Sequence[str]) -> None:
+        self.gaps: list[str] = []
+        self.notes: list[str] = []
+        """What was compared, but got no fault of its own."""
+        self._ignore = set(ignore)
+        self._names: defaultdict[str, set[str]] = defaultdict(set)
+
+    def not_compared(self) -> dict[str, list[str]]:
+        """Return tables, columns and keys, by the reason."""
+        return {
+            reason: sorted(names) for reason, names in (self._names | {"expect.ignore": self._ignore}).items() if names
+        }
+
+    def add(self, normal: Normal, tested: Sequence[str], trials: Sequence[Trial]) -> None:
+        """Account for the requests with these names, and for the trials of one instance."""
+        requests = [request for request in normal.warm_up.requests if request.name in tested]
+        self.gaps += unread_stores(normal, tested)
+        blind = [
+            each.name for each in requests if not (each.name in normal.warm_up.contracts or _changes(normal, each))
+        ]
+        if blind and len(blind) == len(requests):
+            self.gaps.append(
+                "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
+            )
+        self._names["Requests without a change that could be compared"].update(blind)
+        self._names["Tables that are too large"].update(normal.warm_up.too_large)
+        for request in requests:
+            self._add_writes(normal, request)
+            self._add_changes(normal, request)
+        records: list[Sample | Trial] = [*normal.samples, *trials]
+        for each in records:
+            if set(tested).issuperset(each.requests):
+                self._add_left_out(normal.scope(each.requests), normal.without_ignored(each.changes))
+        self._add_samples(normal, tested)
+
+    def _add_writes(self, normal: Normal, request: KnownRequest) -> None:
+        warm_up, committed = normal.warm_up, _committed(request)
+        named = {message.exchange for message in committed if message.writes}
+        self._names["Commits that name no table or key, apart from what follows from them"].update(
+            f"{each.dest}: {each.label}"
+            for each in committed
+            if each.commits and each.exchange not in named and warm_up.role_of(each.dest) != "stub"
+        )
+        tables = {name for each in committed if each.is_sql for name in each.writes if not name.endswith("()")}
+        for table in sorted(tables):
+            if not normal.is_ignored(table):
+                self._add_table(normal, request, table)
+
+    def _add_table(self, normal: Normal, request: KnownRequest, table: str) -> None:
+        warm_up, advice = normal.warm_up, HOW_TO_GO_ON.format(table)
+        is_too_large = any(is_among(each, [table]) for each in warm_up.too_large)
+        if not is_too_large and any(is_among(each, [table]) for each in warm_up.tables):
+            return
+        # A view or a partition changes a table that no statement names.
+        is_alias = not is_too_large and _unnamed(normal, request)
+        if is_alias or request.unread_stores or request.name in warm_up.contracts:
+            self._names["Written, but not read under that name"].add(table)
+        else:
+            why = "is too large to compare" if is_too_large else "is no table that chaosctl can read"
+            self.gaps.append(f"{request.name} writes to {table}, which {why}. {advice}")
+
+    def _add_changes(self, normal: Normal, request: KnownRequest) -> None:
+        stores = {"table" if message.is_sql else "redis" for message in _committed(request) if message.commits}
+        for change in _unnamed(normal, request):
+            if change.store not in stores:
+                self.gaps.append(f"{request.name} changes {change.table} without a commit at which a fault could aim.")
+        if tables := sorted({change.table for change in _unnamed(normal, request) if change.store in stores}):
+            self.notes.append(
+                f"Faults at the writes of {request.name} to {', '.join(tables)}: no usual message names them. "
+                "A trigger, a procedure or a poll may do that."
+            )
+
+    def _add_left_out(self, scope: Scope, changes: list[Change]) -> None:
+        for change in changes:
+            if reason := scope.why_left_out(change):
+                self._names[reason.value].add(change.table)
+            elif change.is_fleeting:
+                self._names["Redis keys that may expire during a trial"].add(change.table)
+            elif scope.is_cache(change):
+                self._names["Whether a cache is filled"].add(change.table)
+
+    def _add_samples(self, normal: Normal, tested: Sequence[str]) -> None:
+        for names, race in dict.fromkeys((tuple(each.requests), each.race) for each in normal.samples):
+            if with_outcomes := [name for name in names if normal.warm_up.request(name).has_outcomes]:
+                self._names["All but the effects, because there are several outcomes"].update(with_outcomes)
+            elif set(tested).issuperset(names):
+                self._add_variation(names[0], normal.scope(names).comparison(race))
+
+    def _add_variation(self, request: str, comparison: Comparison) -> None:
+        for store, table, _verb in sorted(comparison.unsteady):
+            self._names["Tables whose number of changes varies"].add(table)
+            if store in ("call", "mail"):
+                self.gaps.append(
+                    f"{request} calls {table} more or less often even without a fault. That may be the bug, as when "
+                    f'two workers take one job. Only if each such call is meant, add "{table}" to expect.ignore.'
+                )
+        self._names["Values that vary without a fault, such as IDs"].update(
+            f"{kind[1]}.{path}"
+            for kind, path in comparison.views
+            if not (comparison.is_whole(kind, path) or kind in comparison.unsteady)
+        )
+
+
+def unread_stores(normal: Normal, requests: Sequence[str]) -> Iterator[str]:
+    """Yield a gap for each store that these requests use, that cannot be read, and that the file does not ignore."""
+    users: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for name in requests:
+        for store in normal.warm_up.request(name).unread_stores.items():
+            users[store].append(name)
+    for (name, why), names in users.items():
+        if not normal.is_ignored(name):
+            yield f"{names[0]} uses {name}, which {why}. A lost write there would not show. {HOW_TO_GO_ON.format(name)}"
+
+
+def _committed(request: KnownRequest) -> list[UsualMessage]:
+    """Return the calls of programs that commit, and those in a transaction that does."""
+    calls = [each for each in request.messages if not (each.is_answer or each.is_delivery or each.source == CLIENTS)]
+    exchanges = {each.exchange for each in calls if each.commits}
+    return [each for each in calls if each.exchange in exchanges]
+
+
+def _changes(normal: Normal, request: KnownRequest) -> list[Change]:
+    """Return what a request usually changes, as far as that is compared."""
+    scope, samples = normal.scope([request.name]), normal.samples_of([request.name])
+    return scope.comparison().compared(scope.own(samples[0].changes)) if samples else []
+
+
+def _unnamed(normal: Normal, request: KnownRequest) -> list[Change]:
+    """Return the changes of tables and keys that no committed write names."""
+    written = {name for message in _committed(request) for name in message.writes}
+    stored = [change for change in _changes(normal, request) if change.store in ("table", "redis")]
+    return [change for change in stored if not is_among(change.table, written)]

@@ -1,0 +1,293 @@
+"""The properties of a trial. Each has one check, which returns an anomaly or None. `symptoms.py` has their words."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Literal, NamedTuple
+
+from chaosctl.analysis.history.effects import Contract
+from chaosctl.analysis.history.trials import Answer, Change, Moment, TracedId
+from chaosctl.analysis.trials.comparison import Kind, Mismatch, by_kind, cells_at
+from chaosctl.analysis.trials.endings import Case, Ending
+from chaosctl.analysis.trials.normal import is_among, is_like
+
+RETRY_STATUSES = ("408", "409", "423", "425", "429")
+"""These ask the client to try again: timeout, conflict, locked, too early, too many requests."""
+
+Name = Literal[
+    "no timeout",
+    "stuck",
+    "stuck before",
+    "effects wiped",
+    "effect repeated",
+    "no effect",
+    "effect missing",
+    "no outcome",
+    "others harmed",
+    "others changed",
+    "no samples",
+    "too much",
+    "too little",
+    "doubtful rows",
+    "unusual count",
+    "same value",
+    "later wrong",
+    "deadlock",
+    "refused",
+    "both won",
+    "both won alike",
+    "same answer",
+    "unusual answer",
+    "scenario fails",
+]
+
+
+class Anomaly(NamedTuple):
+    """What a check has found."""
+
+    name: Name
+    subjects: Sequence[str] = ()
+    """What is wrong, unless `rows` name it."""
+    facts: Mapping[str, object] = {}
+    rows: Mismatch = Mismatch([], [])
+    usual: Sequence[Change] = ()
+    ending: Ending = Ending.USUAL
+    """The ending with which the rows were compared, and whose changes are `usual`."""
+
+
+Check = Callable[[Case], Anomaly | None]
+
+
+def find_anomalies(case: Case) -> Iterator[Anomaly]:
+    """Yield at most one of each group of checks. A later check of a group would only show the same damage again."""
+    trial = case.trial
+    groups: list[list[Check]] = [[gives_up_on_stubs, recovers]]
+    if trial.answers and not (trial.missed or trial.fault.get("burst")):  # A burst tests only the recovery.
+        own_work: list[Check] = [has_declared_effects, ends_like_a_sample]
+        if trial.race and len(trial.answers) == 2:
+            own_work += [keeps_values_apart, hides_deadlocks, refuses_no_valid_request, has_one_winner]
+            own_work += [keeps_answers_apart, answers_like_an_order]
+        groups += [[keeps_earlier_effects, spares_other_requests], own_work, [leaves_no_doubt], [has_usual_counts]]
+    groups += [[serves_later_requests], [passes_scenario]]
+    for group in groups:
+        if anomaly := next(filter(None, (check(case) for check in group)), None):
+            yield anomaly
+
+
+# The application goes on.
+
+
+def gives_up_on_stubs(case: Case) -> Anomaly | None:
+    """No program waits for ever for the answer of a stub."""
+    if not case.trial.hung_s:
+        return None
+    program, stub = (str(case.trial.fault.get("when", {}).get(end, "a service")) for end in ("to", "from"))
+    return Anomaly("no timeout", [stub], {"program": program, "seconds": case.trial.hung_s})
+
+
+def recovers(case: Case) -> Anomaly | None:
+    """After the fault, new requests are served."""
+    if case.trial.outage is None:
+        return None
+    return Anomaly("stuck before" if case.trial.missed else "stuck")
+
+
+def serves_later_requests(case: Case) -> Anomaly | None:
+    """After the fault, new requests do what they did before it."""
+    later = case.trial.later_sample
+    if later is None or case.has_outcomes or (model := case.model(later.requests, later.race)) is None:
+        return None
+    usual = case.scope.own(model.changes)
+    fit = case.fit(Ending.USUAL, case.scope.own(later.changes) + case.scope.of_others(later.changes), usual)
+    rows = fit.wrong if fit.wrong.changes else fit.doubtful
+    return Anomaly("later wrong", rows=rows, usual=usual) if rows.changes else None
+
+
+def passes_scenario(case: Case) -> Anomaly | None:
+    """The user's own assertions hold."""
+    return None if case.trial.scenario_output is None else Anomaly("scenario fails")
+
+
+# Other requests.
+
+
+def keeps_earlier_effects(case: Case) -> Anomaly | None:
+    """A declared effect that has happened stays."""
+    earlier = [trace for trace in case.trial.traces if trace.is_earlier]
+    lost = sorted({effect for trace in earlier for effect, count in trace.counts.items() if not count})
+    return Anomaly("effects wiped", lost, {"count": len(earlier)}) if earlier else None
+
+
+def spares_other_requests(case: Case) -> Anomaly | None:
+    """Rows of earlier requests change only as they do without a fault. Where a program polls, a timer may be due."""
+    rows = case.scope.of_others(case.trial.changes)
+    polled = case.normal.warm_up.polled
+    is_crash = case.trial.fault.get("kind") == "crash"
+    for_certain = [
+        row
+        for row in rows
+        if not row.expires and (not is_among(row.table, polled) or (is_crash and row.verb == "gone"))
+    ]
+    if for_certain:
+        return Anomaly("others harmed", rows=Mismatch(rows, []))
+    return Anomaly("others changed", rows=Mismatch(rows, [])) if rows else None
+
+
+# The request's own work.
+
+
+def has_declared_effects(case: Case) -> Anomaly | None:
+    """An operation has the effects of one outcome, or none if it has failed."""
+    trial, contracts = case.trial, case.normal.warm_up.contracts
+    is_repeated = trial.race == "twice" or (trial.race is None and len(trial.answers) > 1)
+    if is_repeated and not case.request.is_idempotent:
+        return None
+    traces = [each for each in trial.traces if each.operation in contracts and not each.is_earlier]
+    anomalies = filter(None, (_wrong_effects(trace, contracts[trace.operation]) for trace in traces))
+    return min(anomalies, key=lambda anomaly: anomaly.name != "effect repeated", default=None)
+
+
+def _wrong_effects(trace: TracedId, contract: Contract) -> Anomaly | None:
+    facts = {"trace": trace}
+    if repeated := contract.repeated_effects(Counter(trace.counts)):
+        return Anomaly("effect repeated", repeated, facts)
+    present = [effect for effect, count in trace.counts.items() if count]
+    absent = [effect for effect in trace.counts if effect not in present]
+    if contract.outcome_with(set(present)) is not None:
+        return None
+    if not present:
+        return Anomaly("no effect", absent, facts) if trace.is_acknowledged else None
+    return Anomaly(
+        "effect missing" if absent and len(contract.outcomes) == 1 else "no outcome", absent or present, facts
+    )
+
+
+def ends_like_a_sample(case: Case) -> Anomaly | None:
+    """The changes are those of one ending."""
+    if not case.fits:
+        return None if case.has_outcomes else Anomaly("no samples")
+    ending, usual, wrong, _doubtful, _remarks = case.fits[0]
+    if not wrong.changes:
+        return None
+    surplus = by_kind(wrong.surplus)
+    is_more = all(_is_more(surplus[kind], missing, case) for kind, missing in by_kind(wrong.missing).items())
+    return Anomaly("too much" if is_more else "too little", rows=wrong, usual=usual, ending=ending)
+
+
+def _is_more(surplus: list[Change], missing: list[Change], case: Case) -> bool:
+    """Return whether rows have moved in their usual direction, but further. Unfinished jobs are late, however many."""
+    if len(surplus) != len(missing):
+        return len(surplus) > len(missing) and not is_among(missing[0].table, case.normal.warm_up.polled)
+    for path in {
+        path for pair in zip(surplus, missing, strict=True) for path in case.comparison.different_paths(*pair)
+    }:
+        found, usual = ([change.step_at(path) for change in side] for side in (surplus, missing))
+        if sum(map(abs, found)) <= sum(map(abs, usual)) or sum(found) * sum(usual) < 0:
+            return False
+    return True
+
+
+def leaves_no_doubt(case: Case) -> Anomaly | None:
+    """No change is one that only the user can judge."""
+    if not case.fits or not case.fits[0].doubtful.changes:
+        return None
+    return Anomaly("doubtful rows", rows=case.fits[0].doubtful, usual=case.fits[0].usual, ending=case.fits[0].ending)
+
+
+def has_usual_counts(case: Case) -> Anomaly | None:
+    """Where the number of new rows varies, it stays within that of the samples."""
+    found = by_kind(case.found)
+    for kind, counts in sorted(case.comparison.unsteady.items()) if case.fits else ():
+        count, fewest = len(found[kind]), 0 if all(case.has_failed) else min(counts)
+        if kind[0] != "redis" and kind[2] == "new" and not fewest <= count <= max(counts):
+            nearest = case.comparison.rows(kind)[counts.index(fewest if count < fewest else max(counts))]
+            facts = {"count": count, "fewest": min(counts), "most": max(counts)}
+            return Anomaly("unusual count", facts=facts, rows=Mismatch(found[kind], nearest))
+    return None
+
+
+# Races.
+
+
+def keeps_values_apart(case: Case) -> Anomaly | None:
+    """A value that is new for each request, such as the number of an invoice, is so in a race too."""
+    if not case.fits or case.fits[0].ending is not Ending.SERIAL:
+        return None
+    found, usual = by_kind(case.found), by_kind(case.fits[0].usual)
+    for kind, path in sorted(case.comparison.views):
+        is_comparable = len(cells_at(path, found[kind])) == len(cells_at(path, usual[kind]))
+        if is_comparable and _repeats(path, found[kind]) > _repeats(path, usual[kind]) and _is_unique(kind, path, case):
+            rows = Mismatch(found[kind], usual[kind])
+            return Anomaly("same value", facts={"path": path}, rows=rows, ending=Ending.SERIAL)
+    return None
+
+
+def _values(path: str, rows: Iterable[Change]) -> list[object]:
+    return [new for _old, new in cells_at(path, rows) if new is not None and not isinstance(new, Moment)]
+
+
+def _repeats(path: str, rows: list[Change]) -> int:
+    values = _values(path, rows)
+    return len(values) - len(set(values))
+
+
+def _is_unique(kind: Kind, path: str, case: Case) -> bool:
+    """Return whether a value varies, and no two samples have the same."""
+    values = [value for rows in case.comparison.rows(kind) for value in set(_values(path, rows))]
+    return not case.comparison.is_whole(kind, path) and len(set(values)) == len(values)
+
+
+def hides_deadlocks(case: Case) -> Anomaly | None:
+    """A deadlock is retried, or refused like any other conflict."""
+    answers = zip(case.trial.answers, case.has_failed, strict=True)
+    is_shown = any(has_failed and not answer.is_refusal for answer, has_failed in answers)
+    return Anomaly("deadlock") if case.trial.has_deadlock and is_shown else None
+
+
+def refuses_no_valid_request(case: Case) -> Anomaly | None:
+    """Some order refuses each request that the race has refused for good."""
+    answers = case.trial.answers
+    refused = [n for n, answer in enumerate(answers) if answer.is_refusal and answer.status.isdigit()]
+    refused = [n for n in refused if answers[n].status not in RETRY_STATUSES]
+    if not refused or not all(case.orders):
+        return None
+    for serial in zip(case.serial_answers(0), case.serial_answers(1), strict=True):
+        if all(serial[n].is_refusal or serial[n].is_error for n in refused):
+            return None
+    return Anomaly("refused", ["answers"])
+
+
+def has_one_winner(case: Case) -> Anomaly | None:
+    """Two requests do not both succeed if each order turns the second one down."""
+    answers = case.trial.answers
+    if not all(case.orders) or any(answer.is_refusal for answer in answers):
+        return None
+    firsts = [[sample.answers[0] for sample in samples] for samples in case.orders]
+    seconds = [samples[0].answers[1] for samples in case.orders]
+    if not all(map(is_like, answers, firsts)) or not all(map(_is_turned_down, seconds, firsts[::-1])):
+        return None
+    is_alike = case.trial.race == "twice" and answers[0].digest == answers[1].digest
+    return Anomaly("both won alike" if is_alike else "both won", ["answers"], {"status": seconds[0].status})
+
+
+def _is_turned_down(second: Answer, if_first: Sequence[Answer]) -> bool:
+    """Return whether the later request of a sample was refused: by its status, or by its shape with the same status."""
+    return second.is_refusal or (second.status == if_first[0].status and not is_like(second, if_first))
+
+
+def keeps_answers_apart(case: Case) -> Anomaly | None:
+    """If no two users ever get the same answer, neither do those of a race."""
+    first, second = case.trial.answers
+    if case.trial.race != "two-users" or first != second or any(case.has_failed) or not case.orders[0]:
+        return None
+    samples = case.orders[0] + case.normal.samples_of(case.trial.requests[:1])
+    answers = [answer for sample in samples for answer in sample.answers]
+    digests = {answer.digest for answer in answers if (answer.status, answer.shape) == (first.status, first.shape)}
+    return Anomaly("same answer", ["answers"]) if len(digests) == len(answers) else None
+
+
+def answers_like_an_order(case: Case) -> Anomaly | None:
+    """An answer whose status shows no error is one that some order gives. It may be a refusal with status 200."""
+    for position, answer in enumerate(case.trial.answers if all(case.orders) else ()):
+        if case.has_failed[position] and not (answer.is_error or answer.is_refusal):
+            return Anomaly("unusual answer", ["answers"])
+    return None

@@ -1,0 +1,223 @@
+"""Words an anomaly, and says how certain it is."""
+
+import re
+from typing import Literal, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.trials import TracedId, Trial
+from chaosctl.analysis.trials.checks import Anomaly, Name
+from chaosctl.analysis.trials.differences import Difference, difference_at, differences_of
+from chaosctl.analysis.trials.endings import Case, Ending
+
+LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
+DEADLINE_ADVICE = "It was still missing when chaosctl stopped waiting. If it may take longer, raise expect.deadline."
+
+SymptomKind = Literal[
+    "harms others",
+    "stuck",
+    "race",
+    "doubled",
+    "deadlock",
+    "refused",
+    "hangs",
+    "lost",
+    "half done",
+    "stays wrong",
+    "scenario fails",
+    # Questions.
+    "touches others",
+    "extra",
+    "instead",
+    "differs",
+    "varies more",
+    "succeeds twice",
+    "same answer",
+    "other answer",
+]
+"""What can go wrong, the worst first. Work is "half done" and not "lost" if the client never got a success."""
+
+
+class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What is wrong after a trial."""
+
+    kind: SymptomKind
+    title: str
+    details: list[str] = []
+    subjects: list[str] = []
+    """The tables, stubs and effects that are wrong."""
+    differences: list[Difference] = []
+    reference: str = ""
+    """The words for the sample in `differences`, such as "Without a fault"."""
+    may_heal: bool = False
+    """Whether more work could still put it right."""
+    is_traced: bool = False
+    """Whether the ID of the request shows it, so that no other trial can be to blame."""
+    doubt: str = ""
+    """Why this may be no bug. Empty if it is proven."""
+    is_question: bool = False
+    """Whether `doubt` asks the user. A yes means that the application is right."""
+
+
+class _Words(NamedTuple):
+    kind: SymptomKind
+    title: str
+    question: str = ""
+
+
+_BOTH_WON = "{sent}: both succeeded. One after the other, one is refused ({status})."
+_OTHERS = "{sent}: it changed what belongs to earlier requests. {difference}"
+
+_WORDS: dict[Name, _Words] = {
+    "no timeout": _Words(
+        "hangs", "{request}: {program} still waited for {subjects} after {seconds:.0f} s. It needs a timeout."
+    ),
+    "stuck": _Words("stuck", "After a fault in {request}, the application {outage}."),
+    "stuck before": _Words("stuck", "The application {outage}, after an earlier trial."),
+    "later wrong": _Words("stays wrong", "After a fault in {request}, later requests go wrong: {difference}"),
+    "scenario fails": _Words("scenario fails", "The scenario fails: {assertion}"),
+    "effects wiped": _Words("harms others", "Earlier requests lost their effects: {count} had them before this fault."),
+    "others harmed": _Words("harms others", _OTHERS),
+    "others changed": _Words("touches others", _OTHERS, "May that happen to {subjects} at any time, as by a timer?"),
+    "effect repeated": _Words("doubled", '"{repeated}" happened {times}.'),
+    "no effect": _Words("lost", "An acknowledged {trace.operation} had no effect."),
+    "effect missing": _Words("lost", "{present} happened without {absent}."),
+    "no outcome": _Words("lost", "{present} happened, which fits no outcome."),
+    "no samples": _Words("lost", "{sent}: it has no samples."),
+    "too much": _Words("doubled", "{sent}: {difference}"),
+    "too little": _Words("lost", "{sent}: {difference}"),
+    "doubtful rows": _Words("differs", "{sent}: {difference}", "Is it harmless if {subjects} ends like that?"),
+    "unusual count": _Words(
+        "varies more",
+        "{sent}: {subjects} gained {count}. Without a fault, it gains {fewest} to {most}.",
+        "May {subjects} gain any number?",
+    ),
+    "same value": _Words("race", "{sent}: both got the same value. {difference}"),
+    "deadlock": _Words("deadlock", "{sent}: the database found a deadlock, and a client got the error."),
+    "refused": _Words("refused", "{sent}: the answers were {statuses}. One after the other, they are {serial}."),
+    "both won": _Words("race", _BOTH_WON),
+    "both won alike": _Words(
+        "succeeds twice", _BOTH_WON, "The data is right. May it succeed twice, as a logout may and a token may not?"
+    ),
+    "same answer": _Words(
+        "same answer", "{sent}: both got the same answer, as never without a race.", "May two users get the same?"
+    ),
+    "unusual answer": _Words(
+        "other answer",
+        "{sent}: the answers were {statuses}, and one has a status or fields that no order gives.",
+        "The data is right. Can a client go on after that answer?",
+    ),
+}
+
+
+def symptom_of(anomaly: Anomaly, case: Case) -> Symptom:
+    words, differences = _words_for(anomaly), _differences(anomaly, case)
+    subjects = list(anomaly.subjects) or sorted({change.table for change in anomaly.rows.changes})
+    facts = _facts(anomaly, case) | {"subjects": ", ".join(subjects)}
+    facts["difference"] = differences[0].sentence.format(anomaly.ending) if differences else ""
+    symptom = Symptom(
+        kind=_kind(words.kind, case),
+        title=words.title.format_map(facts),
+        details=_details(anomaly, case),
+        subjects=subjects,
+        differences=differences,
+        reference=anomaly.ending.value,
+        may_heal=words.kind == "lost" or (words.kind in ("differs", "varies more") and bool(anomaly.rows.missing)),
+        is_traced="trace" in facts or anomaly.name == "effects wiped",
+    )
+    if doubt := _doubt(anomaly, symptom, case.trial):
+        return replace(symptom, doubt=doubt)
+    if words.question:
+        return replace(symptom, doubt=words.question.format_map(facts), is_question=True)
+    if symptom.may_heal and (case.request.is_async or (case.normal.warm_up.polls and not case.trial.race)):
+        symptom.details.append(DEADLINE_ADVICE)
+    return symptom
+
+
+def _words_for(anomaly: Anomaly) -> _Words:
+    """A refund in place of the goods and one beside them are two questions, so that one answer does not hide both."""
+    words = _WORDS[anomaly.name]
+    if anomaly.name != "doubtful rows" or anomaly.rows.missing:
+        return words
+    if anomaly.ending is Ending.NOTHING:
+        return _Words("instead", words.title, "The request did nothing else. May it leave that in {subjects}?")
+    return _Words("extra", words.title, "May the request leave that in {subjects}, beside its usual work?")
+
+
+def _kind(kind: SymptomKind, case: Case) -> SymptomKind:
+    if kind in ("lost", "doubled") and case.trial.race:
+        return "race"
+    return "half done" if kind == "lost" and all(case.has_failed) else kind
+
+
+def _differences(anomaly: Anomaly, case: Case) -> list[Difference]:
+    if "path" in anomaly.facts:
+        return [difference_at(str(anomaly.facts["path"]), anomaly.rows, case.comparison)]
+    return differences_of(anomaly.rows, anomaly.usual, case.comparison)
+
+
+def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
+    if anomaly.name == "no samples":
+        return "They are lost."
+    if anomaly.name == "stuck before":
+        return "No probe showed which one."
+    if anomaly.name == "stuck" and trial.outage and not trial.outage.is_proven:
+        return f"It may have sold out, or its work may be late. {LATE_ADVICE}"
+    why = trial.unread or (symptom.may_heal and trial.pending)
+    return f"It may be late: {why}. {LATE_ADVICE}" if why and (symptom.differences or symptom.is_traced) else ""
+
+
+def _facts(anomaly: Anomaly, case: Case) -> dict[str, object]:
+    """Return what the sentences may name."""
+    trial = case.trial
+    facts: dict[str, object] = {
+        "request": trial.requests[0],
+        "sent": _how_sent(trial),
+        "outage": "was stuck until restarted" if trial.outage and trial.outage.did_restart_help else "did not recover",
+        "assertion": _assertion(trial.scenario_output or []),
+        "statuses": " and ".join(answer.status for answer in trial.answers),
+        "serial": " and ".join(answer.status for sample in case.orders[0][:1] for answer in sample.answers),
+    }
+    if isinstance(trace := anomaly.facts.get("trace"), TracedId):
+        for name, is_present in {"present": True, "absent": False}.items():
+            facts[name] = " and ".join(f'"{each}"' for each, count in trace.counts.items() if bool(count) == is_present)
+        facts["repeated"] = repeated = next(iter(anomaly.subjects), "")
+        facts["times"] = "twice" if trace.counts.get(repeated) == 2 else f"{trace.counts.get(repeated)} times"
+    return facts | dict(anomaly.facts)
+
+
+def _details(anomaly: Anomaly, case: Case) -> list[str]:
+    trial = case.trial
+    if isinstance(trace := anomaly.facts.get("trace"), TracedId):
+        return ["Found {}.".format(", ".join(f"{count} x {effect}" for effect, count in trace.counts.items()))]
+    if trial.outage and anomaly.name in ("stuck", "stuck before"):
+        return [trial.outage.what]
+    if trial.scenario_output is not None and anomaly.name == "scenario fails":
+        return [f"{_how_sent(trial)}. The scenario went on, and ended with:", *trial.scenario_output]
+    if anomaly.name == "refused":
+        return ["A client does not repeat a request after that status. It would after 409."]
+    # A row less than after two requests looks like a correct retry, unless we show what was doubled.
+    for once in case.fits if anomaly.ending is Ending.TWICE and anomaly.name != "doubtful rows" else ():
+        if once.ending is Ending.USUAL:
+            lines = differences_of(once.wrong, once.usual, case.comparison)
+            return [line.sentence.format(Ending.ONCE) for line in lines[:1]]
+    return []
+
+
+def _how_sent(trial: Trial) -> str:
+    status = "".join(answer.status for answer in trial.answers)
+    how = {
+        "twice": "sent twice at once",
+        "two-users": "sent by two users at once",
+        "together": f"sent together with {trial.requests[-1]}",
+        None: "sent again after an error" if len(trial.answers) > 1 else f"answered with {status}",
+    }
+    return f"{trial.requests[0]}, {how[trial.race]}"
+
+
+def _assertion(lines: list[str]) -> str:
+    # A bare "AssertionError" says less than the statement above it.
+    errors = [line for line in lines if re.search(r"(?i)assert|error|expected", line) and " " in line.strip()]
+    marked = [line.removeprefix("E ") for line in lines if line.startswith("E ")]  # As pytest prints an assertion.
+    return (marked[:1] or errors[-1:] or lines[-1:] or ["It printed nothing."])[0].strip()
