@@ -95,29 +95,24 @@ class Copies:
             since_ns = self.clock.now_ns()
             with closing(self._new_copy()) as copy:
                 log = await self._serve(copy, node, is_probe=False)
-                if number == 0 and copy.exit_status == 0 and await self._learn_expected(log, node):
-                    return await self.warm_up(nodes)
+                if number == 0 and copy.exit_status == 0 and log.outage_statuses:
+                    await self._learn_expected(log, node)
+                    self._usual_requests = log.sent
+                    continue  # The next copy shows the errors that are left.
                 self._require_usable(copy, log, is_first=number == 0)
                 self._tell_health(copy, log, node, since_ns)
             self._usual_requests = self._usual_requests & log.sent if number else log.sent
         usual_s = (self.clock.now_ns() - since_ns) / NS_PER_S
         self._max_length_s = SLOW_FACTOR * usual_s + 2 * self.settings.timeout
         self.journal.event(ScenarioLearned, request_count=self._usual_requests.total())
-        return None
 
-    async def _learn_expected(self, log: _CopyLog, node: str) -> bool:
-        """Return whether a copy that passed has shown, for the first time, errors that the scenario expects.
-
-        It may also just ignore them. It expects one if it fails with a success in its place.
-        """
-        if self._expected:
-            return False
+    async def _learn_expected(self, log: _CopyLog, node: str) -> None:
+        """Learn which errors of a copy that passed are expected: the scenario fails with a success in their place."""
         for place, status in log.outage_statuses.items():
             with closing(self._new_copy()) as copy:
                 await self._serve(copy, node, is_probe=True, feigned_success=place)
                 if copy.exit_status:
                     self._expected[place] = status
-        return bool(self._expected)
 
     def _require_usable(self, copy: Copy, log: _CopyLog, *, is_first: bool) -> None:
         if log.hang:

@@ -141,3 +141,10 @@ def test_every_program_waits_for_a_migration_and_no_restart_repeats_it(run, tmp_
     run(f"system.services.migrate={migrate}", f"system.services.worker={worker}")
     first, *later = (tmp_path / "order").read_text().split()
     assert (first, set(later)) == ("migrate", {"worker"})
+
+
+def test_a_status_that_the_scenario_asserts_is_no_outage(run, tmp_path):
+    (tmp_path / "server.py").write_text(SERVER.replace("409", "429"))
+    (tmp_path / "scenario.py").write_text(SCENARIO.replace("409", "429"))
+    verdict = run("workload.rate=2").verdict
+    assert verdict.verdict == "pass", verdict.why

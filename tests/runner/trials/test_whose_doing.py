@@ -1,0 +1,72 @@
+"""Trials tell a request's work from what timers, earlier faults and chaosctl itself do."""
+
+from pathlib import Path
+
+import pytest
+
+from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.trials import TrialEnded, WarmedUp
+from chaosctl.cli.running import run_one
+from chaosctl.runner.planning import load_plan
+from chaosctl.support.errors import RunError
+from tests.runner.application.test_application import with_program
+from tests.runner.trials.test_scenarios import require
+
+pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(600)]
+
+REMINDERS = with_program(
+    Path(__file__).with_name("planted_reminders.py"),
+    """name = "reminders"
+trials = true
+settle = "1s"
+workload.scenario = [PROGRAM, "scenario", "{url}"]
+system.environment.STORE = "{store:6379}"
+[system.services]
+store = { kind = "redis" }
+worker = { start = [PROGRAM, "worker"], replicas = 2 }
+api = { start = [PROGRAM, "api", "{port:80}"], ready = "http://{listen:80}/" }
+""",
+)
+
+RESET = 'kind = "reset"'
+
+
+def run(habit, faults, *overrides):
+    """Return the recording of a run that passes, with each fault at a worker's result."""
+    require("redis")
+    where = 'request = "POST /*"\nwhen = { from = "worker", to = "store", message = "SET sent:*" }'
+    Path("reminders.toml").write_text(REMINDERS + "".join(f"[[faults]]\n{where}\n{each}\n" for each in faults))
+    overrides = (f'system.environment.HABIT="{habit}"', *overrides)
+    plan = load_plan(Path("reminders.toml"), seed=1, overrides=overrides, simulate=False)
+    finished = run_one(plan, Path("results"), simulate=False)
+    assert finished.verdict.verdict == "pass", finished.verdict.why
+    return finished.recording
+
+
+def test_a_result_in_redis_is_work_and_a_tick_is_not():
+    warm_up = events_of(run("timer", [RESET]), WarmedUp)[0].warm_up
+    assert warm_up.requests[0].writes == {"due", "sent:*"}
+    assert {change.table for change in warm_up.idle_changes} == {"ticks"}
+
+
+def test_a_silenced_replica_is_restarted_before_the_next_trial():
+    recording = run("", ['kind = "half-open"', RESET])
+    first, second = events_of(recording, TrialEnded)
+    assert any(first.time <= event.time < second.time for event in events_of(recording, ProgramsRestarted))
+
+
+@pytest.mark.parametrize("status", ["429", "503"])
+def test_the_usual_status_of_a_request_is_no_outage(status):
+    (ended,) = events_of(run(status, [RESET]), TrialEnded)
+    assert [(answer.status, answer.is_error) for answer in ended.trial.answers] == [(status, False)]
+
+
+def test_a_scenario_that_we_keep_waiting_is_not_blamed():
+    (ended,) = events_of(run("", ['kind = "delay"\namount = "11s"']), TrialEnded)
+    assert ended.trial.has_scenario_timed_out
+
+
+def test_our_own_timeout_is_named():
+    with pytest.raises(RunError, match=r"took longer than workload\.timeout"):
+        run("slow", [RESET], 'workload.timeout="1s"')
