@@ -169,7 +169,10 @@ def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(st
         exit_code=1,
         is_interrupted=False,
         requests=[TriedRequest(name=HOSTILE_TEXT, faults=2)],
-        findings=[Finding(verdict="fail", rows=[(HOSTILE_TEXT,) * 3] * 2, trial=0, **texts, **lists)] * 2,
+        findings=[
+            Finding(verdict="fail", rows=[(HOSTILE_TEXT,) * 3] * 2, trial=0, keys=[HOSTILE_TEXT], **texts, **lists)
+        ]
+        * 2,
         accepted=[HOSTILE_TEXT],
         remarks=[HOSTILE_TEXT],
         gaps=[HOSTILE_TEXT],

@@ -26,6 +26,8 @@ from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.support.errors import ExitCode
 
+NEVER_TESTED = "Two faults in one request, faults during a recovery, and load."
+
 GAPS_OF_PLAIN_RUNS = ("not-started/", "no-effect/", "incomplete", BUSY_MACHINE)
 """Prefixes of gaps that any other run would report. In a search, the plan decides which missed trials matter."""
 
@@ -50,6 +52,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
             gaps += _gaps_of_run(search, runs[number])
             checks += _other_checks(runs[number], own)
     gaps = list(dict.fromkeys([*gaps, *account.gaps]))
+    notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused)]
     tried = sum(not each.trial.missed for each in judgements)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
     exit_code = exit_code_for(Verdict(verdict), Verdict(expect.verdict))
@@ -68,14 +71,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         accepted=list(_accepted_lines(expect.accept, accepted)),
         remarks=[*search.remarks, *_remarks(judgements)],
         gaps=gaps,
-        not_tested=[
-            *_not_raced(search, tested, judgements),
-            *search.notes,
-            *warm_up.notes,
-            *dict.fromkeys(account.notes),
-            *_reasons(runs, UnreadTraffic, CallRefused),
-            "Two faults in one request, faults during a recovery, and load.",
-        ],
+        not_tested=[*_not_raced(search, tested, judgements), *dict.fromkeys(notes), NEVER_TESTED],
         not_compared=account.not_compared(),
         workers=search.workers,
         first_finding_s=search.first_suspect_s if findings else None,

@@ -10,7 +10,7 @@ import pytest
 from chaosctl.analysis.history.files.exploration import PlannedTrial
 from chaosctl.analysis.history.trials import WarmUp
 from chaosctl.analysis.trials.causes import Cause, Suspect
-from chaosctl.analysis.trials.judge import Symptom
+from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.search.application import search
 from chaosctl.search.application.instance import Done, Failed, Finish, Job, Up, Waiting
 from chaosctl.search.application.instances import Ended
@@ -52,7 +52,8 @@ class FakeInstance:
             return self.listener(step)
         self.trials.append(step.name)
         symptom, is_broken = Symptom(kind="lost", title="Lost."), chance.random() < self.cluster.wreck_rate
-        suspect = Suspect(name=step.name, request="r", fault={}, symptom=symptom, cause=Cause(step.name))
+        cause = Cause(step.name)
+        suspect = Suspect(name=step.name, request="r", fault={}, symptom=symptom, cause=cause, key=cause)
         why = "all would share a file" if step.name == self.cluster.sharing_trial else ""
         suspect = suspect if step.name in BUGS else None
         self.steps += [Finish()] * is_broken
