@@ -55,14 +55,18 @@ class Prober:
     async def probe_routes(
         self, find_pending: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool = True
     ) -> list[UnservedOperation]:
-        """Send rounds of probes until no route is pending or the time is over. Return how the rest fail."""
+        """Send rounds of probes until no route is pending or the time is over. Return how the rest fail.
+
+        Only a probe shows that a route still fails. One for which the workload has drawn no operation may have
+        recovered since its last failure, so it gets its rounds even after the timeout.
+        """
         deadline_ns = self.clock.now_ns() + timeout_ns
         pauses = backoff()
         is_solo_round = chain([False] * PARALLEL_ROUNDS, cycle([True, False]))
 
         self.health.is_probing = True
         pending = find_pending()
-        while pending and self.clock.now_ns() < deadline_ns:
+        while pending and (self.clock.now_ns() < deadline_ns or self._is_undecided(pending)):
             # If the leader has changed, only a probe through another node can find the new one.
             routes = list(dict.fromkeys([*pending, *self.health.routes_to_new_leader(pending)]))
             self.random.shuffle(routes)
@@ -73,7 +77,7 @@ class Prober:
             await self.finish_round(next(pauses))
             pending = find_pending()
         self.health.is_probing = False
-        return self.health.describe_failures(pending)
+        return self._failed_probes(pending)
 
     async def probe_keys(self, timeout_ns: int) -> list[UnservedOperation]:
         """Probe the keys whose last operation failed, until they work. Each that does starts the timeout again.
@@ -100,6 +104,12 @@ class Prober:
             await self.finish_round(next(pauses))
         self.health.is_probing = False
         return [self.health.describe_failing_key(route, key) for route, key in keys]
+
+    def _failed_probes(self, routes: list[Route]) -> list[UnservedOperation]:
+        return self.health.describe_failures([route for route in routes if not self.health.routes[route].missed_rounds])
+
+    def _is_undecided(self, routes: list[Route]) -> bool:
+        return bool(self.health.describe_failures(routes)) and not self._failed_probes(routes)
 
     def _send_probe(self, route: Route, *, may_write: bool) -> None:
         """Draw operations from the workload until one fits the route, and send it. See also `OTHER_PROBE_SHARE`."""

@@ -1,4 +1,4 @@
-"""A key has recovered once it has answered, even if the workload keeps failing now and then."""
+"""Only what a probe shows is an outage: no stray failure of the workload, and none from before the wait."""
 
 from random import Random
 from unittest.mock import Mock
@@ -33,3 +33,23 @@ def test_only_a_key_without_any_answer_is_unserved(stuck):
     prober = Prober(health, Mock(), workload, Mock(now_ns=lambda: now_ns), Random(0), finish_round)
 
     assert [failure.key for failure in trio.run(prober.probe_keys, 45)] == stuck
+
+
+@pytest.mark.parametrize(("first_round_with_write", "unserved"), [(0, ["write"]), (5, ["write"]), (1000, [])])
+def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write, unserved):
+    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda _call: [], exhaustible=())
+    workload.next = lambda *_: Invocation("write" if len(rounds) >= first_round_with_write else "read", 1)
+    health = Health(workload, Serving.EVERY_NODE, is_removed=lambda _node: False)
+    rounds = []
+
+    def send(call, node):
+        row = Operation(index=0, time=0, process=0, type="fail" if call.f == "write" else "ok", f=call.f)
+        health.saw_outcome(call, node, 0, row)
+
+    async def finish_round(pause_ns):
+        rounds.append(pause_ns)
+
+    send(Invocation("write", 1), "n1")
+    prober = Prober(health, Mock(send_probe=send), workload, Mock(now_ns=lambda: len(rounds)), Random(0), finish_round)
+
+    assert [failure.kind for failure in trio.run(prober.probe_routes, health.unproven_routes, 3)] == unserved
