@@ -11,6 +11,7 @@ we search the message log. Even there, a request without an answer counts only i
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from operator import itemgetter
 from sys import intern
 
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, at_time, count_text
@@ -92,7 +93,7 @@ def ignored_in_simulation(recording: Recording) -> list[Request]:
     # Before it gives up and answers, a node may wait for other nodes. It gets twice the client's timeout for that.
     # `extra_recovery_s` adds the time that long timeouts, a slow network or slow disks in this experiment may cost.
     allowed_ns = 2 * timeout_ns + round(recording.info.extra_recovery_s * NS_PER_S)
-    return _ignored_by_worst_node(requests, allowed_ns, recording.info.end_ns, excused=_node_fault_spans(recording))
+    return _ignored_by_worst_node(requests, allowed_ns, recording.info.end_ns, _node_fault_spans(recording, allowed_ns))
 
 
 def report_ignored_requests(recording: Recording, ignored: list[Request], *, although: str) -> CheckResult:
@@ -141,17 +142,30 @@ def _ignored_by_worst_node(
 # When a node is excused.
 
 
-def _node_fault_spans(recording: Recording) -> defaultdict[str, list[Span]]:
-    """Return when each node was down, or the target of one of NODE_FAULTS."""
+def _node_fault_spans(recording: Recording, allowed_ns: int) -> defaultdict[str, list[Span]]:
+    """Return when each node was down, or the target of one of NODE_FAULTS.
+
+    A node may wait for its peers while faults go on. If it crashes before they pause for `allowed_ns`, the run cannot
+    show whether it would have answered.
+    """
+    faults = fault_periods(recording, END_OF_TIME)
+    latest_first = sorted(((fault.start_ns, fault.end_ns) for fault in faults), key=itemgetter(1), reverse=True)
+
+    def disturbed_since_ns(time_ns: int) -> int:
+        for start_ns, end_ns in latest_first:
+            if start_ns < time_ns <= end_ns + allowed_ns:
+                time_ns = start_ns
+        return time_ns
+
     spans: defaultdict[str, list[Span]] = defaultdict(list)
-    for fault in fault_periods(recording, END_OF_TIME):
+    for fault in faults:
         if fault.row.kind in NODE_FAULTS:
             # A stall holds one task of a node, and can outlast the fault's own period. So the node may stay silent.
             end_ns = END_OF_TIME if fault.row.kind == "stall" else fault.end_ns
             for node in fault.row.targets:
                 spans[node].append((fault.start_ns, end_ns))
     for node, downtimes in downtimes_of(recording).items():
-        spans[node] += [(down.died_ns, down.ready_ns) for down in downtimes if down.is_death]
+        spans[node] += [(disturbed_since_ns(down.died_ns), down.ready_ns) for down in downtimes if down.is_death]
     return spans
 
 

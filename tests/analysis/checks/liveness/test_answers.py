@@ -168,3 +168,16 @@ def test_a_simulated_node_may_take_longer_than_its_client_waits():
     run.call("read", 4000, 4005, node="n2")
     run.fault(2100, 2200, kind="crash", targets=["n2"])  # It could still have answered then.
     assert run.check("progress").result == "pass"
+
+
+@pytest.mark.parametrize(
+    ("partitions", "expected"),
+    [([(900, 5000), (5500, 9900)], "pass"), ([(900, 2000), (8000, 9900)], "fail"), ([], "fail")],
+)
+def test_a_later_crash_excuses_a_node_only_if_faults_kept_it_waiting(partitions, expected):
+    run = RequestsToN2(is_simulated=True, always_answers=True)
+    run.ignore_requests(at_ms=1000, count=1).call("read", 1000, 2000, "fail:net-timeout", node="n2")
+    for start_ms, end_ms in partitions:
+        run.fault(start_ms, end_ms, kind="partition")
+    run.events("@10000 !n2 killed; @10100 !n2/1 started; @10200 !n2/1 ready")
+    assert run.check("progress").result == expected
