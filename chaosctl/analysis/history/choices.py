@@ -7,6 +7,7 @@ from collections import defaultdict
 
 from chaosctl.analysis.history.event_types.consensus import Accepted, Ballot
 from chaosctl.analysis.history.events import events_of, json_key
+from chaosctl.analysis.history.membership import is_certain_quorum
 from chaosctl.analysis.history.recording import Recording
 
 SINGLE_DECREE_WORKLOAD = "consensus"
@@ -54,11 +55,13 @@ class Tally:
         return [list(ballots[ballot].values()) for ballot in sorted(ballots)]
 
     def quorums(self, size: int) -> list[list[Accepted]]:
-        """Return the first `size` acceptances of each proposal that has that many, lowest ballot first."""
+        """Return the acceptances of each proposal up to the one that completes its quorum, lowest ballot first."""
         quorums = []
         for ballots in self._accepted.values():
             for by_acceptor in ballots.values():
                 acceptances = list(by_acceptor.values())
-                if len(acceptances) >= size:
-                    quorums.append(acceptances[:size])
+                for count in range(size, len(acceptances) + 1):
+                    if is_certain_quorum(self._recording, {each.node for each in acceptances[:count]}, size):
+                        quorums.append(acceptances[:count])
+                        break
         return sorted(quorums, key=lambda quorum: quorum[0].ballot)

@@ -4,12 +4,17 @@ D. Ongaro, "Consensus: Bridging Theory and Practice" (2014), chapter 4.
 
 Nodes learn of a change at different times, so each is held to the members that it has last reported itself. A change
 that is unsafe shows in what follows from it: two leaders in one term, or a leader without a committed entry.
+
+In Paxos, members belong to a slot, and no event says to which. There, only what holds for all reported groups of
+members is certain (`is_certain_quorum`), and what holds for one is allowed (`is_possible_quorum`).
 """
 
 from collections.abc import Collection
 from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.consensus import MembersChanged
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.node.pattern import majority
 
 
@@ -37,3 +42,22 @@ class Membership:
             if len(counted := members.intersection(backers)) < quorum:
                 return Shortfall(sorted(counted), quorum)
         return None
+
+
+def is_possible_quorum(recording: Recording, nodes: set[str], initial_quorum: int) -> bool:
+    """Return whether these nodes are enough for the initial members, or for any that the run has reported."""
+    return len(nodes) >= initial_quorum or any(_is_majority(nodes, group) for group in _reported_groups(recording))
+
+
+def is_certain_quorum(recording: Recording, nodes: set[str], initial_quorum: int) -> bool:
+    """Return whether these nodes are enough for the initial members, and for all that the run has reported."""
+    return len(nodes) >= initial_quorum and all(_is_majority(nodes, group) for group in _reported_groups(recording))
+
+
+def _is_majority(nodes: set[str], members: frozenset[str]) -> bool:
+    return len(nodes & members) >= majority(len(members))
+
+
+@cached_per_recording
+def _reported_groups(recording: Recording) -> set[frozenset[str]]:
+    return {frozenset(change.members) for change in events_of(recording, MembersChanged)}

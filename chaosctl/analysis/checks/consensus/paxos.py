@@ -51,6 +51,7 @@ from chaosctl.analysis.history.event_types.consensus import (
     as_ballot,
 )
 from chaosctl.analysis.history.events import events_of, group_by_node, incarnation_of, json_key
+from chaosctl.analysis.history.membership import is_possible_quorum
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow, Operation
 from chaosctl.analysis.verdict.advice import too_few_operations
@@ -101,7 +102,7 @@ class Adoption:
         count = 0
         for proposal in _proposals_in_messages(recording):
             count += 1
-            if not proposal.is_allowed(quorum):
+            if not is_possible_quorum(recording, proposal.backers(), quorum):
                 return proposal.violation(quorum)
         if not count:
             return too_few_operations(recording, "No value was proposed to the acceptors.")
@@ -170,7 +171,7 @@ class LearnedIsChosen:
             elif isinstance(event, Learned):
                 learned_count += 1
                 ballots = tally.ballots_for(event.slot, event.value)
-                if all(len(acceptances) < quorum for acceptances in ballots):
+                if not any(is_possible_quorum(recording, {each.node for each in ballot}, quorum) for ballot in ballots):
                     why = f"{event.node} learned {value_text(event.value)} before {quorum} acceptors had accepted it."
                     return violated(why, *map(_source_evidence, chain.from_iterable(ballots)), _source_evidence(event))
         if not learned_count:
@@ -256,8 +257,8 @@ class _Proposal(NamedTuple):
     row: MessageRow
     promises: list[_Promise]
 
-    def is_allowed(self, quorum: int) -> bool:
-        """Return whether some quorum of the promises reports nothing, or has this value under its highest ballot.
+    def backers(self) -> set[str]:
+        """Return the acceptors for a quorum that reports nothing, or has this value under its highest ballot.
 
         The proposer may have received more promises than it needed, and we do not know which of them it used. So we
         count every acceptor that can be part of such a quorum. For example, n1 reports "x" under ballot 3, n2 reports
@@ -272,7 +273,7 @@ class _Proposal(NamedTuple):
         overruled = [
             promise for promise in self.promises if promise.accepted_ballot is None or promise.accepted_ballot < highest
         ]
-        return len({promise.acceptor for promise in matching + overruled}) >= quorum
+        return {promise.acceptor for promise in matching + overruled}
 
     def violation(self, quorum: int) -> CheckResult:
         proposed = f"{self.attempt.proposer} proposed {value_text(self.value)}"

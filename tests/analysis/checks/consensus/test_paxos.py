@@ -201,3 +201,17 @@ def test_malformed_event_gives_unknown():
     result = RecordingBuilder("n1 promised ballot=1n1; n1 accepted value=1").check("promise-kept")
     assert result.result == "unknown"
     assert "missing required field `ballot`" in result.why
+
+
+@pytest.mark.parametrize(
+    ("members", "events", "check", "verdict"),
+    [
+        ('["n3"]', "n3 accepted ballot=1n3 value=2", "learned-is-chosen", "pass"),
+        ('["n3"]', "n1 accepted ballot=1n3 value=2", "learned-is-chosen", "fail"),
+        ('["n3"]', CHOSEN_1, "agreement", "pass"),  # Removed acceptors choose nothing.
+        ('["n1","n2"]', CHOSEN_1, "agreement", "fail"),
+    ],
+)
+def test_a_quorum_follows_the_reported_members(members, events, check, verdict):
+    run = RecordingBuilder(f"n3 members_changed members={members}; {events}; n3 learned value=2")
+    assert run.check(check).result == verdict
