@@ -64,6 +64,16 @@ class AuditOk(Message):
 # Which accounts exist, and which node holds each.
 
 
+SWARM: dict[str, list[int | str]] = {
+    "system.options.accounts": [6],
+    "system.options.items": [5],
+    "system.options.customers": [40],
+    "system.options.balance": [30],
+    "workload.kind": ["bank", "order"],
+}
+"""For `Pattern.swarm`: few accounts with little money, so that transactions conflict and some are refused."""
+
+
 class AccountOptions(DatabaseOptions, frozen=True):
     """The accounts of a bank or a shop."""
 

@@ -369,14 +369,7 @@ SAGA = Pattern(
         "empty_rollback": (),
     },
     tolerates=CRASH_RECOVERY,
-    swarm={
-        "system.options.accounts": [6],
-        "system.options.items": [5],
-        "system.options.customers": [40],
-        "system.options.balance": [30],
-        "workload.kind": ["bank", "order"],
-        "system.options.limit": [0, 45],
-    },
+    swarm={**accounts.SWARM, "system.options.limit": [0, 45]},
     database_role="resource-manager",
     serving_role="orchestrator",
 )

@@ -416,13 +416,7 @@ TCC = Pattern(
         "empty_rollback": (),
     },
     tolerates=CRASH_RECOVERY,
-    swarm={
-        "system.options.accounts": [6],
-        "system.options.items": [5],
-        "system.options.customers": [40],
-        "system.options.balance": [30],
-        "workload.kind": ["bank", "order"],
-    },
+    swarm=accounts.SWARM,
     database_role="resource-manager",
     serving_role="transaction-manager",
 )

@@ -548,14 +548,7 @@ TWO_PHASE_COMMIT = Pattern(
         "committed": (),
     },
     tolerates=CRASH_RECOVERY,
-    swarm={
-        "system.options.accounts": [12],
-        "system.options.items": [5],
-        "system.options.customers": [40],
-        "system.options.balance": [30],
-        "workload.kind": ["bank", "order"],
-        "workload.options.guaranteed": [0.0, 0.3],
-    },
+    swarm={**accounts.SWARM, "system.options.accounts": [12], "workload.options.guaranteed": [0.0, 0.3]},
     database_role="resource-manager",
     serving_role="transaction-manager",
 )

@@ -18,6 +18,7 @@ Start with resource_manager.py, which has the three transactions and the relay.
 """
 
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
+from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.outbox.protocol import OutboxOptions
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
@@ -51,12 +52,5 @@ OUTBOX = Pattern(
         "committed back": (),
     },
     tolerates=CRASH_RECOVERY,
-    swarm={
-        "system.options.accounts": [6],
-        "system.options.items": [5],
-        "system.options.customers": [40],
-        "system.options.balance": [30],
-        "workload.kind": ["bank", "order"],
-        "system.options.limit": [0, 45],
-    },
+    swarm={**accounts.SWARM, "system.options.limit": [0, 45]},
 )
