@@ -74,7 +74,7 @@ def draw_experiment(experiment: Experiment, seed: int, fixed_keys: tuple[str, ..
             faults = vary_faults(drawn, random, moves_crashes="crash-all" in pattern.tolerates)
             drawn = drawn.model_copy(update={"faults": list(faults)})
         else:
-            drawn = Storm(drawn, pattern, pilot_of(text), random).experiment()
+            drawn = Storm(drawn, pattern, pilot_of(text), random).experiment(offers.get("workload.rate", ()))
     is_simulated = subject_of(drawn).default_runtime == "simulation"
     expect = drawn.expect.model_copy(update={"thresholds": [], "drawn_faults": is_simulated})
     # A stepwise run waits for recovery after each fault. That would undo the close timing that we have just drawn.
