@@ -125,3 +125,17 @@ def test_crash_may_lose_a_term_that_a_follower_has_only_seen(simulate):
     ]
     """
     assert simulate(text).verdict == "pass"
+
+
+def test_outbid_leader_that_only_reads_does_not_wait_for_its_lease_for_ever(simulate):
+    """A rival gets the promises, but never hears of them. No write follows that an acceptor could refuse."""
+    text = """
+    duration = "1500ms"
+    system = { pattern = "multi-paxos", nodes = 3, options = { lease = "60ms" } }
+    workload = { rate = 20, options = { reads = 1.0 } }
+    faults = [
+        { kind = "partition", shape = "isolate", target = "leader", at = "600ms", duration = "500ms" },
+        { kind = "loss", message = "promise_log", probability = 1.0, at = "600ms", duration = "700ms" },
+    ]
+    """
+    assert simulate(text).finished.verdict.checks["progress"].result == "pass"
