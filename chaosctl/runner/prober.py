@@ -15,7 +15,7 @@ from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.runner.health import Health, Route
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.workloads.clients import Clients
-from chaosctl.runner.workloads.workload import Outcome, Workload
+from chaosctl.runner.workloads.workload import Key, Outcome, Workload
 from chaosctl.support.units import NS_PER_MS
 
 PARALLEL_PROBES = 4
@@ -97,13 +97,20 @@ class Prober:
             if self.clock.now_ns() >= deadline_ns:
                 break
             for route, key in keys[:PARALLEL_PROBES]:
-                if probe := self.workload.probe_key(route.kind, key):
-                    self.clients.send_probe(probe, route.node)
-                else:
-                    self.health.give_up_key(route, key)
+                self._probe_key(route, key)
             await self.finish_round(next(pauses))
         self.health.is_probing = False
         return [self.health.describe_failing_key(route, key) for route, key in keys]
+
+    def _probe_key(self, route: Route, key: Key) -> None:
+        """Probe a key. A node that rejects it may be a follower, which only a probe through its leader can show."""
+        others = self.health.routes_to_new_leader([route]) if self.health.routes[route].is_rejecting else []
+        for node, kind in dict.fromkeys([route, *others]):
+            probe = self.workload.probe_key(kind, key)
+            if probe is None:
+                self.health.give_up_key(route, key)
+                return
+            self.clients.send_probe(probe, node)
 
     def _failed_probes(self, routes: list[Route]) -> list[UnservedOperation]:
         return self.health.describe_failures([route for route in routes if not self.health.routes[route].missed_rounds])

@@ -53,3 +53,24 @@ def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write
     prober = Prober(health, Mock(send_probe=send), workload, Mock(now_ns=lambda: len(rounds)), Random(0), finish_round)
 
     assert [failure.kind for failure in trio.run(prober.probe_routes, health.unproven_routes, 3)] == unserved
+
+
+@pytest.mark.parametrize(("leader", "unserved"), [("n2", []), (None, ["n1", "n2"])])
+def test_a_key_that_a_follower_rejects_is_tried_at_the_other_nodes(leader, unserved):
+    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], probe_key=Invocation)
+    workload.configure_mock(nodes=["n1", "n2"], exhaustible=())
+    health = Health(workload, Serving.EVERY_NODE_OR_LEADER, is_removed=lambda _node: False)
+    rounds = []
+
+    def send(call, node, leader=leader):
+        outcome = {"type": "ok"} if node == leader else {"type": "fail", "error": ["temporarily-unavailable"]}
+        health.saw_outcome(call, node, 0, Operation(index=0, time=len(rounds), process=0, f=call.f, **outcome))
+
+    async def finish_round(pause_ns):
+        rounds.append(pause_ns)
+
+    send(Invocation("write", 1), "n1", leader="n1")
+    send(Invocation("write", 1), "n1")
+    prober = Prober(health, Mock(send_probe=send), workload, Mock(now_ns=lambda: len(rounds)), Random(0), finish_round)
+
+    assert [failure.node for failure in trio.run(prober.probe_keys, 3)] == unserved
