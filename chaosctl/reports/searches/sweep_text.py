@@ -28,7 +28,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.reports.formatting import CLOSED_LOOP_NOTE, format_metric
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.symbols import Symbols
-from chaosctl.support.text import align_table, printable, shell_argument
+from chaosctl.support.text import align_table, plural, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
 
@@ -103,8 +103,8 @@ def summary(document: SweepDocument) -> Iterator[str]:
     else:
         yield failures
 
-    for reason in document["unknown_reasons"]:
-        yield f"No verdict: {printable(reason)}."
+    if not document["failed"]:
+        yield from (f"No verdict: {printable(reason)}." for reason in document["unknown_reasons"])
     if document["is_interrupted"]:
         can_resume = document["runtime"] == "simulation"
         yield "Interrupted. To resume, run the same command again." if can_resume else "Interrupted."
@@ -164,7 +164,7 @@ def _overall_verdict(document: SweepDocument) -> str:
 
 def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
     for group in document["groups"]:
-        yield from ("", f"{printable(group['violates'])}: {group['count']:,} seeds failed")
+        yield from ("", f"{printable(group['violates'])}: {group['count']:,} {plural(group['count'], 'seed')} failed")
         yield fill(printable(group["why"]), width, initial_indent="  ", subsequent_indent="  ")
         yield f"  seeds  {seed_list(group)}"
         if group["run"]:

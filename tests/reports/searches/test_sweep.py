@@ -57,7 +57,9 @@ def test_pass_shows_the_failure_rate_bound():
 
 def test_failures_list_seeds_and_a_run():
     group = {"violates": "agreement", "count": 12, "why": "two values", "seeds": list(range(12)), "run": "results/x/1"}
-    lines = render_with(failed=12, as_expected=False, rate_below=None, groups=[group]).splitlines()
+    text = render_with(failed=12, as_expected=False, rate_below=None, groups=[group], unknown_reasons=["too few"])
+    assert "No verdict" not in text
+    lines = text.splitlines()
     assert lines[:2] == ["x FAIL  split  (expected pass)", "  12 of 2,000 seeds failed."]
     assert "agreement: 12 seeds failed" in lines
     assert "  seeds  0, 1, 2, 3, 4, 5, 6, 7, 8, 9, ..." in lines
