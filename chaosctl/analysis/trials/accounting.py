@@ -12,7 +12,7 @@ The other way round, a change without a commit in the traffic is a gap, because 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from chaosctl.analysis.history.trials import CLIENTS, Change, KnownRequest, Sample, Trial, UsualMessage
+from chaosctl.analysis.history.trials import CLIENTS, TIME, Change, KnownRequest, Moment, Sample, Trial, UsualMessage
 from chaosctl.analysis.trials.comparison import Comparison
 from chaosctl.analysis.trials.normal import Normal, Scope, is_among
 
@@ -102,6 +102,20 @@ class Account:
                 self._names["Redis keys that may expire during a trial"].add(change.table)
             elif scope.is_cache(change):
                 self._names["Whether a cache is filled"].add(change.table)
+            else:
+                self._add_blurred(change)
+
+    def _add_blurred(self, change: Change) -> None:
+        """List what the cells of a change leave out."""
+        if change.expires:
+            self._names["How soon a Redis key expires"].add(change.table)
+        for path, (_old, new) in change.cells.items():
+            if "[]" in path:
+                self._names["The order within arrays"].add(f"{change.table}.{path.partition('[]')[0]}")
+            if isinstance(new, Moment):
+                self._names["Differences in times that the clock could explain"].add(f"{change.table}.{path}")
+            elif TIME in str(new):
+                self._names["Times within texts and arrays"].add(f"{change.table}.{path}")
 
     def _add_samples(self, normal: Normal, tested: Sequence[str]) -> None:
         for names, race in dict.fromkeys((tuple(each.requests), each.race) for each in normal.samples):

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import Cell, Change, Store
+from chaosctl.analysis.trials.rows import ENTRIES
 from chaosctl.analysis.trials.views import PRESENCE, Pair, View, short_step_s, views_for
 
 Kind = tuple[Store, str, str]
@@ -86,6 +87,8 @@ class Comparison:
 
     def _best_view(self, kind: Kind, path: str) -> View | None:
         views = views_for([cells_at(path, rows) for rows in self.rows(kind)])
+        if path.endswith(ENTRIES):  # If they vary, other paths have their parts.
+            views = (view for view in views if view.is_whole)
         return next((view for view in views if self._agree(kind, _counter(view.see, path))), None)
 
     # Comparing.

@@ -9,7 +9,7 @@ import msgspec
 
 from chaosctl.analysis.history.trials import TIME, Change, Moment, Store
 from chaosctl.analysis.trials.comparison import Comparison, Kind, Mismatch, by_kind, kind_of
-from chaosctl.analysis.trials.rows import CALL_LABEL, DIGEST_MARK, ROW_REFERENCE, TOLERANCE_S, WORD
+from chaosctl.analysis.trials.rows import CALL_LABEL, DIGEST_MARK, ENTRIES, ROW_REFERENCE, TOLERANCE_S, WORD
 from chaosctl.analysis.trials.views import Step, step_s
 from chaosctl.support.text import plural, shorten
 
@@ -68,7 +68,9 @@ def _different_cells(rows: Mismatch, comparison: Comparison) -> Iterator[Differe
         return Counter(ours) != Counter(theirs)
 
     paths = sorted({path for change in rows.changes for path in comparison.seen(change)})
-    for path in list(filter(differs, paths)) or paths[:1]:  # The right values may be in the wrong rows.
+    different = list(filter(differs, paths))
+    readable = [path for path in different if not path.endswith(ENTRIES)]
+    for path in readable or different or paths[:1]:  # The right values may be in the wrong rows.
         yield difference_at(path, rows, comparison)
 
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import Answer, Change, Sample, UsualMessage, WarmUp
 from chaosctl.analysis.trials.comparison import Comparison, Kind, kind_of
+from chaosctl.analysis.trials.rows import ENTRIES
 
 
 class LeftOut(StrEnum):
@@ -81,6 +82,10 @@ class Normal:
 
     def is_ignored(self, name: str) -> bool:
         name = name.replace("[]", "")
+        if name.endswith(ENTRIES):  # They mix all paths of their column, so an ignored one takes them along.
+            starts = (each[:end] for each in self._ignore for end, sign in enumerate(f"{each}.") if sign == ".")
+            column = name.removesuffix(ENTRIES)
+            return self.is_ignored(column) or any(fnmatchcase(column, start) for start in starts)
         return any(fnmatchcase(name, each) or fnmatchcase(name, f"{each}.*") for each in self._ignore)
 
     def without_ignored(self, changes: Iterable[Change]) -> list[Change]:

@@ -3,6 +3,7 @@
     {"doc": {"tags": ["b", "a"], "owner": "u7f3...", "at": 1798000000}}
 
 becomes these cells: doc.tags.length = 2, doc.tags[] = "a b", doc.owner = "<id>", and a `Moment` in doc.at.
+The change also has doc.(entries). It keeps together what an item of an array has, or a key that is data.
 
 `Redactor` then replaces texts by digests, because they may be passwords or tokens.
 """
@@ -10,13 +11,15 @@ becomes these cells: doc.tags.length = 2, doc.tags[] = "a b", doc.owner = "<id>"
 import json
 import re
 import secrets
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from decimal import Decimal
 from hashlib import blake2b
 from math import fsum
+from zlib import crc32
 
 from msgspec.structs import replace
 
@@ -30,6 +33,8 @@ WORD = re.compile(r"[\w<>#]+")
 
 CALL_LABEL = "(call)"
 """The path of the cell that has the label of a call."""
+
+ENTRIES = ".(entries)"
 
 NEW_ROW = "<new row>"
 ROW_REFERENCE = re.compile(rf"{NEW_ROW}|<row -?\d+>")
@@ -48,16 +53,18 @@ MAX_WORDS = 200
 _ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 _DAY = re.compile(r"\d{4}-\d\d-\d\d")
-_AMOUNT = re.compile(r"([-+]?)[$€£]?(\d{1,15}(?:\.\d+)?)(?: ?[^\d\s]{1,8})?")
+_AMOUNT = re.compile(r"([-+]?)[$€£]?(\d{1,30}(?:\.\d+)?)(?: ?[^\d\s]{1,8})?")
 _WORD_WITH_SIGNS = re.compile(rf"{ID}|{TIME}|[^\w<]*\w+|[^\w<]+|<")
 _FIELD = re.compile(r"[A-Za-z_$@(][A-Za-z_ .)\[\]-]{0,39}\d{0,2}")
 """Any other key of a JSON object is data, such as an ID."""
 _TOKEN = re.compile(
-    r"(?=[\w+-]*\d[\w+-]*\d)[\w+-]{16,}|(?=[\w+-]*[a-z][A-Z])(?![A-Za-z]*(?:Error|Exception))[\w+-]{24,}"
+    r"(?<![\w+-])"  # Trying each position within a word would take quadratic time.
+    r"(?:(?=[\w+-]*\d[\w+-]*\d)[\w+-]{16,}|(?=[\w+-]*[a-z][A-Z])(?![A-Za-z]*(?:Error|Exception))[\w+-]{24,})"
 )
 _STATE = re.compile(r"[A-Za-z][A-Za-z_ -]{0,23}")
 
 Row = Mapping[str, object]
+_Leaves = dict[str, list[Cell]]
 
 
 @dataclass(frozen=True)
@@ -72,13 +79,10 @@ class Flattener:
 
     def change(self, store: Store, table: str, old: Row | None, new: Row | None) -> Change | None:
         """Return how a row has changed, or None if only the clock has."""
-        before, after = self.cells(old or {}), self.cells(new or {})
-        pairs = {path: (before.get(path), after.get(path)) for path in before | after}
-        cells = {path: pair for path, pair in pairs.items() if new is not None and _has_changed(*pair)}
-        cells |= _steps_in_texts(cells)
+        cells = {} if new is None else self._changed_cells(old or {}, new)
         if old is not None and new is not None and not cells:
             return None
-        ids = set(filter(self.all_ids.__contains__, _ANY_ID.findall(repr((old, new)))))
+        ids = set(self._ids_in((old, new)))
         has_own_id = not ids.isdisjoint(self.own_ids)
         is_foreign = bool(ids) and not has_own_id
         return Change(
@@ -93,29 +97,67 @@ class Flattener:
 
     def cells(self, row: Row) -> dict[str, Cell]:
         """Return the values by path. Those of an array are sorted, because a race may change their order."""
-        leaves: defaultdict[str, list[Cell]] = defaultdict(list)
-        for column, value in row.items():
-            for path, leaf in self._leaves(column, value, depth=0):
-                leaves[path].append(leaf)
-        cells: dict[str, Cell] = {path: found[0] for path, found in leaves.items()}
-        for path, found in leaves.items():
-            if "[]" in path or ".*" in path:
-                cells[path] = " ".join(sorted(map(str, found)))
-                if numbers := [leaf for leaf in found if isinstance(leaf, float)]:
-                    cells[f"{path}.sum"] = fsum(numbers)  # Only a number shows by how much a shared count has moved.
-        return cells
+        return _as_cells(self._leaves_by_path(row))
 
     def without_ids(self, text: str, symbol: str = ID) -> str:
         return _ANY_ID.sub(lambda found: symbol if found[0] in self.all_ids else found[0], text)
 
+    def _ids_in(self, value: object) -> list[str]:
+        return sorted(filter(self.all_ids.__contains__, _ANY_ID.findall(repr(value))))
+
+    def _changed_cells(self, old: Row, new: Row) -> dict[str, tuple[Cell, Cell]]:
+        leaves = self._leaves_by_path(old), self._leaves_by_path(new)
+        before, after = map(_as_cells, leaves)
+        pairs = {path: (before.get(path), after.get(path)) for path in before | after}
+        cells = {path: _without_kept_text(*pair) for path, pair in pairs.items() if _has_changed(*pair)}
+        cells |= _steps_in_texts(cells)
+        cells |= _lost_and_gained(cells, *leaves)
+        cells |= self._changed_entries(old, new)
+        for column in filter(pairs.__contains__, old):  # Two owners have the same cell, and so have NULL and {}.
+            was, now = ((row.get(column) is None, self._ids_in(row.get(column))) for row in (old, new))
+            if was != now and not any(path.startswith((f"{column}.", f"{column}[")) for path in cells):
+                cells[column] = pairs[column]
+        return cells
+
+    def _changed_entries(self, old: Row, new: Row) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
+        """Yield for each column a word per entry that has come, gone or moved."""
+        for column, value in new.items():
+            moves: defaultdict[tuple[str, ...], list[float]] = defaultdict(list)
+            for sign, side in ((-1, old.get(column)), (1, value)):
+                for entry, amount in self._entries(side, depth=0):
+                    moves[entry].append(sign * amount)
+            steps = ((entry[0], round(fsum(amounts), 4)) for entry, amounts in moves.items())
+            if words := sorted(f"0x{crc32(ascii(each).encode()):x}" for each in steps if each[1]):
+                yield f"{column}{ENTRIES}", (None, " ".join(words))
+
+    def _entries(self, value: object, depth: int) -> Iterator[tuple[tuple[str, ...], float]]:
+        """Yield each entry as a text and its IDs, with 1 or with the number that it has under its key."""
+        value = _parsed(value)
+        items = [(None, item) for item in value] if isinstance(value, list) else []
+        for key, inner in value.items() if isinstance(value, dict) and depth < MAX_DEPTH else items:
+            if key is not None and _is_field(key):
+                yield from self._entries(inner, depth + 1)
+                continue
+            leaves, name = list(self._leaves("", inner, depth + 1)), str(self._cell(key))
+            ids = self._ids_in((key, inner))
+            match leaves:
+                case [("", float(number))] if key is not None:
+                    yield (name, *ids), number
+                case _:
+                    yield (f"{name} {sorted(f'{path} {leaf}' for path, leaf in leaves)}", *ids), 1
+
+    def _leaves_by_path(self, row: Row) -> _Leaves:
+        leaves: _Leaves = {}
+        for column, value in row.items():
+            for path, leaf in self._leaves(column, value, depth=0):
+                leaves.setdefault(path, []).append(leaf)
+        return leaves
+
     def _leaves(self, path: str, value: object, depth: int) -> Iterator[tuple[str, Cell]]:
-        if isinstance(value, str) and value.startswith(("{", "[")):
-            with suppress(ValueError, RecursionError):
-                value = json.loads(value)
+        value = _parsed(value)
         if isinstance(value, dict) and depth < MAX_DEPTH:
             for key, inner in value.items():
-                is_field = _FIELD.fullmatch(key) and mask(key) == key
-                yield from self._leaves(f"{path}.{key if is_field else '*'}", inner, depth + 1)
+                yield from self._leaves(f"{path}.{key if _is_field(key) else '*'}", inner, depth + 1)
         elif isinstance(value, list) and depth < MAX_DEPTH:
             yield f"{path}.length", float(len(value))
             for inner in value:
@@ -131,7 +173,10 @@ class Flattener:
         if isinstance(value, int | float) and abs(value) < 2**64:  # That excludes NaN too.
             in_seconds = (value / 1000**unit for unit in range(4))  # From s, ms, us or ns.
             at_s = next((each for each in in_seconds if abs(each - self.now_s) < YEAR_S), None)
-            return float(value) if at_s is None else self._moment(at_s)
+            if at_s is not None:
+                return self._moment(at_s)
+            if isinstance(value, float) or abs(value) < 2**53:  # A float would lose the last digits of a longer one.
+                return float(value)
         text = str(value)
         if _DATE.fullmatch(text) or _DAY.fullmatch(text):
             with suppress(ValueError):
@@ -141,6 +186,47 @@ class Flattener:
 
     def _moment(self, at_s: float) -> Moment:
         return Moment(at_s, round(at_s - self.now_s, 1))
+
+
+def _parsed(value: object) -> object:
+    if isinstance(value, str) and value.startswith(("{", "[")):
+        with suppress(ValueError, RecursionError):
+            return json.loads(value)
+    return value
+
+
+def _is_field(key: str) -> bool:
+    return bool(_FIELD.fullmatch(key)) and mask(key) == key
+
+
+def _is_collection(path: str) -> bool:
+    return "[]" in path or ".*" in path
+
+
+def _as_cells(leaves: _Leaves) -> dict[str, Cell]:
+    cells = {path: found[0] for path, found in leaves.items()}
+    for path in filter(_is_collection, leaves):
+        cells[path] = " ".join(sorted(map(str, leaves[path])))
+        if numbers := [leaf for leaf in leaves[path] if isinstance(leaf, float)]:
+            cells[f"{path}.sum"] = fsum(numbers)  # Only a number shows by how much a shared count has moved.
+    return cells
+
+
+def _lost_and_gained(paths: Collection[str], old: _Leaves, new: _Leaves) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
+    """Leave out the items that a collection has kept. One that all requests share soon has more than MAX_WORDS."""
+    for path in filter(_is_collection, old.keys() & new.keys() & set(paths)):
+        before, after = (Counter(sorted(map(str, side[path]))) for side in (old, new))
+        yield path, (" ".join((before - after).elements()), " ".join((after - before).elements()))
+
+
+def _without_kept_text(old: Cell, new: Cell) -> tuple[Cell, Cell]:
+    """Do the same for a long text that has only grown."""
+    if isinstance(old, str) and isinstance(new, str) and old in new:
+        words = _WORD_WITH_SIGNS.findall(old)
+        if len(words) > MAX_WORDS // 4:
+            ends = "".join(words[:3] + words[-3:])  # What is added may join the word beside it.
+            return ends, new.replace(old, ends, 1)
+    return old, new
 
 
 def _has_changed(old: Cell, new: Cell) -> bool:
@@ -153,9 +239,9 @@ def _has_changed(old: Cell, new: Cell) -> bool:
 def _steps_in_texts(cells: dict[str, tuple[Cell, Cell]]) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
     """Yield by how much each amount in a text has moved, such as "-12.50". Its digits may be a secret."""
     for path, pair in list(cells.items()):
-        old, new = (isinstance(cell, str) and _AMOUNT.fullmatch(cell.replace(",", "")) for cell in pair)
-        if old and new and f"{path}.sum" not in cells:
-            yield f"{path}.step", (None, round(float(new[1] + new[2]) - float(old[1] + old[2]), 6))
+        old, new = (_AMOUNT.fullmatch(str(cell).replace(",", "")) for cell in pair)
+        if old and new and str in map(type, pair) and f"{path}.sum" not in cells:
+            yield f"{path}.step", (None, round(float(Decimal(new[1] + new[2]) - Decimal(old[1] + old[2])), 6))
 
 
 class Redactor:
@@ -221,7 +307,7 @@ class Redactor:
                 parts.append(self.digest(" ".join(chunks[position:])))
                 break
             parts.append("-".join(word if word in (ID, TIME) else self.digest(word) for word in words))
-        return " ".join(parts)
+        return " " * cell[:1].isspace() + " ".join(parts) + " " * cell[-1:].isspace()
 
 
 def _texts_by_column(changes: Sequence[Change]) -> defaultdict[tuple[str, str], set[str]]:

@@ -13,6 +13,7 @@ presence      orders.id                                  any value
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
+from math import floor, log10
 from typing import NamedTuple
 
 from chaosctl.analysis.history.trials import Cell, Moment
@@ -43,7 +44,7 @@ PRESENCE = View(lambda _old, new: new is not None)
 def views_for(samples: Sequence[Sequence[Pair]]) -> Iterator[View]:
     """Yield the views for a path that has these cells in each sample, the most exact first."""
     pairs = [pair for sample in samples for pair in sample]
-    times = _Times(pairs)
+    times = _Times(samples)
     if all(_by_months(*pair) for pair in pairs):
         yield View(_by_months, is_whole=True)
     # A shared counter may have the same value in all samples, and drift later. So its difference comes first.
@@ -53,7 +54,7 @@ def views_for(samples: Sequence[Sequence[Pair]]) -> Iterator[View]:
         words = [{word for pair in sample for word in _added_words(*pair)} for sample in samples if sample]
         constant = frozenset(set.intersection(*words))
         yield View(lambda old, new: (_by_growth(old, new), constant.intersection(_added_words(old, new))))
-        yield View(lambda old, new: (new is not None, constant.intersection(_added_words(old, new))))
+        yield View(lambda old, new: (bool(new), constant.intersection(_added_words(old, new))))
         yield View(_by_growth)
     yield PRESENCE
 
@@ -66,22 +67,44 @@ def step_s(old: Cell, new: Cell) -> float | None:
 def short_step_s(old: Cell, new: Cell) -> float | None:
     """Return the step of a time if the clock alone could explain it."""
     step = step_s(old, new)
-    return step if step and abs(step) < LONG_STEP_S else None
+    if not (step and isinstance(old, Moment) and isinstance(new, Moment)) or _is_on_the_minute(old, new):
+        return None
+    leaves_the_present = old.ahead_s <= 1 and new.ahead_s > 2 * TOLERANCE_S
+    return step if abs(step) < LONG_STEP_S and not leaves_the_present else None
+
+
+def fixed_times(samples: Sequence[Sequence[Pair]]) -> set[float]:
+    """Return the times that each sample writes, although the clock would have given another. "Now" is never one."""
+    moments = [{new.at_s: new for _old, new in sample if isinstance(new, Moment)} for sample in samples if sample]
+    fixed = set()
+    for at_s in set.intersection(*map(set, moments)) if len(moments) > 1 else ():
+        ahead_s = [each[at_s].ahead_s for each in moments]
+        if abs(ahead_s[0]) > TOLERANCE_S and (at_s % 60 == 0 or max(ahead_s) - min(ahead_s) > 2):
+            fixed.add(at_s)
+    return fixed
+
+
+def _is_on_the_minute(*cells: Cell) -> bool:
+    """Return whether these are times as a calendar has them, and a clock hardly ever."""
+    return all(isinstance(cell, Moment) and cell.at_s % 60 == 0 for cell in cells)
 
 
 class _Times:
     """No two requests write the same time. So these views replace it by the first of the samples' that is near."""
 
-    def __init__(self, pairs: Sequence[Pair]) -> None:
-        self._moments = [new for _old, new in pairs if isinstance(new, Moment)]
+    def __init__(self, samples: Sequence[Sequence[Pair]]) -> None:
+        pairs, fixed = [pair for sample in samples for pair in sample], fixed_times(samples)
+        self._moments = [new for _old, new in pairs if isinstance(new, Moment) and new.at_s not in fixed]
         self._steps_s = [step for pair in pairs if (step := step_s(*pair)) and not short_step_s(*pair)]
 
     def by_difference(self, old: Cell, new: Cell) -> object:
         if isinstance(old, float) and isinstance(new, float):
             decimals = 15 - len(f"{max(abs(old), abs(new)):.0f}")  # A float has 15 reliable digits.
-            return Step(round(new - old, min(6, max(0, decimals))))
+            wanted = max(6, 2 - floor(log10(abs(new - old) or 1)))  # Even the smallest step keeps three.
+            return Step(round(new - old, min(wanted, max(0, decimals))))
         if step := step_s(old, new):
-            return next((known for known in self._steps_s if abs(known - step) < TOLERANCE_S), step)
+            near = (known for known in self._steps_s if abs(known - step) < TOLERANCE_S)
+            return step if _is_on_the_minute(old, new) else next(near, step)
         return self.by_value(old, new)
 
     def by_value(self, _old: Cell, new: Cell) -> object:
@@ -89,6 +112,7 @@ class _Times:
             for known in self._moments:
                 if known.at_s == new.at_s or abs(known.ahead_s - new.ahead_s) < TOLERANCE_S:
                     return known
+            return Moment(new.at_s, 0)
         return new
 
 
@@ -107,8 +131,8 @@ def _by_months(old: Cell, new: Cell) -> int | None:
 def _by_growth(old: Cell, new: Cell) -> object:
     """The length of a new text is not compared: a random token has any number of words."""
     if isinstance(old, str) and isinstance(new, str):
-        return len(WORD.findall(new)) - len(WORD.findall(old))
-    return new is not None
+        return "words", len(WORD.findall(new)) - len(WORD.findall(old))  # A bare 0 would equal False.
+    return bool(new)
 
 
 def _added_words(old: Cell, new: Cell) -> Counter[str]:

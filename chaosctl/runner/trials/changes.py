@@ -135,6 +135,7 @@ class ChangeWatcher:
                         before, after = map(_as_reference, change.cells[column])
                         is_new = (bare_name(target), str(new[column])) in new_keys
                         change.cells[column] = before, NEW_ROW if is_new else after
+                        change.cells.pop(f"{column}.step", None)
                 yield change
 
     def _note_new_keys(self, service: str, rows: list[_ChangedRow]) -> set[tuple[str, str]]:
@@ -162,11 +163,12 @@ class ChangeWatcher:
     def _changed_key(self, flattener: Flattener, old: Row | None, new: Row | None) -> Change | None:
         row = new or old or {}
         expires_s = float(str(row["expires"]))
+        was_lasting = old and not old["expires"]
         old, new = (each and {**each, "expires": bool(each["expires"])} for each in (old, new))
         change = flattener.change("redis", self._key_name(row), old, new)
         if change:
             change.expires = bool(expires_s)
-            change.is_fleeting = 0 < expires_s < max(self._start_s + FLEETING_S, time.time())
+            change.is_fleeting = not was_lasting and 0 < expires_s < max(self._start_s + FLEETING_S, time.time())
             change.cells.pop("key", None)
         return change
 

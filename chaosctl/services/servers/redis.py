@@ -79,7 +79,7 @@ redis.call('SELECT', ARGV[1])
 local key, kind = KEYS[1], redis.call('TYPE', KEYS[1]).ok
 local commands = {
     string = {'GETRANGE', key, 0, 32000}, hash = {'HGETALL', key}, set = {'SMEMBERS', key},
-    list = {'LRANGE', key, 0, -1}, zset = {'ZRANGE', key, 0, -1, 'WITHSCORES'}, stream = {'XLEN', key}}
+    list = {'LRANGE', key, 0, -1}, zset = {'ZRANGE', key, 0, -1, 'WITHSCORES'}, stream = {'XRANGE', key, '-', '+'}}
 return commands[kind] and {redis.call('PTTL', key), kind, redis.call(unpack(commands[kind]))} or {}
 """
 """Returns the milliseconds until a key expires, its type and its content."""
@@ -183,16 +183,24 @@ class _KeyReader:
 def _redis_value(kind: bytes, content: Any) -> object:
     """Return the content of a key as a value of JSON."""
     if isinstance(content, bytes):
-        text = content.decode(errors="replace")
+        text = content.decode(errors="backslashreplace")
         with suppress(ValueError):
-            return float(json.loads(text)) if len(text) < 20 and text.lstrip("-")[:1].isdecimal() else text
+            return _number(text) if text.lstrip("-")[:1].isdecimal() else text
         return text
     if not isinstance(content, list):
         return content
+    if kind == b"stream":
+        return [_redis_value(b"hash", fields) for _id, fields in content]
     if kind in (b"hash", b"zset"):
         pairs = zip(content[::2], content[1::2], strict=True)
         return {name.decode(errors="replace"): _redis_value(b"", value) for name, value in pairs}
     return [_redis_value(b"", each) for each in content]
+
+
+def _number(text: str) -> object:
+    """Return a number that JSON can carry, or else the text. INCRBYFLOAT writes 17 decimals. Raises ValueError."""
+    number = json.loads(text)
+    return number if abs(number) < 2**63 else text
 
 
 def _collection_sizes(execute: Callable[..., Any]) -> Counter[str]:

@@ -176,7 +176,7 @@ def _cell(value: object) -> object:
     if value is None or isinstance(value, bool):
         return value
     if isinstance(value, int | float | Decimal) and abs(float(value)) < 2**64:  # That excludes NaN too.
-        return float(value)
+        return float(value) if isinstance(value, float) or abs(float(value)) < 2**53 else int(value)
     if isinstance(value, date | time):
         return value.isoformat()
     if isinstance(value, list):

@@ -1,4 +1,4 @@
-"""What can be wrong in the store of shop_of_all_types.py after a purchase. Nothing here knows the judge's rules."""
+"""What can be wrong in the store of shop_of_all_types.py after a purchase."""
 # ruff: noqa: S608 - the SQL has only constants and IDs.
 
 from contextlib import suppress
@@ -13,8 +13,11 @@ class Damage(NamedTuple):
     place: str
     commands: list
     varying: str = ""
+    is_blind_spot: bool = False
+    """Whether chaosctl is known to miss it, as it does all in BLIND_SPOTS, a new order, and a new time to live."""
 
 
+REORDERED = document(path=["b", "a"])
 WRONG_DOCUMENTS = [
     document(total=8),
     document(total="7"),
@@ -25,7 +28,7 @@ WRONG_DOCUMENTS = [
     document(items=[{"sku": "pen", "count": 4}, {"sku": "ink", "count": 1}]),
     document(seats={"12": "ben", "14": "ann"}),
     document(seats={"12": "ann", "15": "ben"}),
-    document(path=["b", "a"]),
+    REORDERED,
     document(path=["a", "b", "b"]),
 ]
 NUMBERS = ["@ + 1", "@ - 1", "-@", "0", "@ / 2"]
@@ -55,6 +58,14 @@ WRONG_VALUES = {
     "owner": ["'nobody'", "'OTHER'"],
 }
 """In SQL, for each column. @ is the right value, and OTHER the ID of an earlier request."""
+
+BLIND_SPOTS = {
+    "doc": [f"'{REORDERED}'"],  # A race or a hash seed may change an order.
+    "sizes": ["'[6,2,1]'"],
+    "note": ["replace(@, '05-01', '06-01')"],  # A time within a text is masked.
+    "like_a_time": ["@ + 1", "@ - 1"],  # A number near the clock's counts as a time.
+    "seen": [MINUTE],  # A time that is set to about now is no change.
+}
 
 
 class Tables:
@@ -101,11 +112,14 @@ class Tables:
     def _wrong_cells(self, table, name, row, *, is_written):
         for wrong in ["NULL", *WRONG_VALUES[name]]:
             is_random = name in ("token", "uid") and wrong not in ("NULL", "''")
-            varies = (is_written and is_random) or (name in ("seen", "expires") and wrong == MINUTE)
+            varies = (is_written and is_random) or (
+                name in ("seen", "expires") and wrong in TIMES[: 1 if is_written else 2]
+            )
             value = wrong.replace("@", name).replace("OTHER", self._other)
             if (self._kind, name) == ("postgresql", "sizes"):
                 value = value.replace("[", "{").replace("]", "}")
-            yield Damage(table, [f"UPDATE {table} SET {name} = {value} WHERE {row}"], f"{table}.{name}" * varies)
+            update = f"UPDATE {table} SET {name} = {value} WHERE {row}"
+            yield Damage(table, [update], f"{table}.{name}" * varies, wrong in BLIND_SPOTS.get(name, ()))
 
 
 class Keys:
@@ -115,13 +129,17 @@ class Keys:
         self._db, self._owner = db, owner
         self._other = db.lindex("recent", 0).split()[0].decode()
         keys = sorted(key.decode() for key in db.scan_iter())
-        self._right = {key: self.content(key) for key in keys if key.partition(":")[2] in ("", owner, self._other)}
+        self._right = {key: self._dump(key) for key in keys if key.partition(":")[2] in ("", owner, self._other)}
 
     def run(self, commands):
         for command in commands:
             self._db.execute_command(*command)
 
     def content(self, key):
+        expiry, dump = self._dump(key)  # Equal sets may have different dumps.
+        return expiry, frozenset(self._db.smembers(key)) if self._db.type(key) == b"set" else dump
+
+    def _dump(self, key):
         return max(0, self._db.pexpiretime(key)), self._db.dump(key)
 
     def repair(self, key):
@@ -138,7 +156,12 @@ class Keys:
                 name, _, owner = key.partition(":")
                 is_written = edit[0][0] in {"token": ["APPEND"], "seen": ["INCRBY"]}.get(name, ())
                 varies = is_written and (owner == self._owner or name == "seen")
-                yield Damage(key, [(verb, key, *rest) for verb, *rest in edit], f"{name}:{{id}}.value" * varies)
+                commands = [(verb, key, *rest) for verb, *rest in edit]
+                yield Damage(key, commands, f"{name}:{{id}}.value" * varies, self._is_blind_spot(key, edit))
+
+    def _is_blind_spot(self, key, edit):
+        verbs, (expiry, _dump) = [command[0] for command in edit], self._right[key]
+        return REORDERED in edit[0] or verbs == ["LSET", "LSET"] or (verbs == ["EXPIRE"] and expiry > 0)
 
     def _wrong_string(self, key):
         right = self._db.get(key)

@@ -179,6 +179,7 @@ class Tunnel(BaseRequestHandler):
 
     def handle(self):
         with socket.create_connection(ADDRESS.split(":")) as store:
+            store.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             peers = {store: self.request, self.request: store}
             while data := (source := select.select(peers, [], [])[0][0]).recv(65536):
                 peers[source].sendall(data)

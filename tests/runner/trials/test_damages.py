@@ -2,6 +2,7 @@
 
 The store of a correct shop is damaged after the request of a real trial. chaosctl reads and judges it, and the damage
 is undone for the next. Only a cell that truly varies may pass, and only if "Not compared" lists it.
+The known exceptions are counted apart, as blind spots.
 """
 
 import random
@@ -57,8 +58,10 @@ def ending_of(damage, injection):
         assert symptom.is_question or not symptom.doubt, symptom
         return "question" if symptom.is_question else "failure"
     account = Account([])
-    account.add(injection._sampler.judge, injection.trial.requests, [injection.trial])
-    return "listed" if any(damage.varying in names for names in account.not_compared().values()) else "silent"
+    account.add(injection._sampler.judge, ["POST /open/*", "POST /buy/*"], [injection.trial])
+    if any(damage.varying in names for names in account.not_compared().values()):
+        return "listed"
+    return "in a blind spot" if damage.is_blind_spot else "silent"
 
 
 def try_damages(kind, tunnel, injection, endings):
@@ -70,6 +73,7 @@ def try_damages(kind, tunnel, injection, endings):
         for number, damage in enumerate(damages if IS_FULL else damages[:SAMPLE_SIZE]):
             if number % CONTROL_EVERY == 0:
                 assert trio.from_thread.run(injection.read) is None, "the store passes without a damage"
+            trio.from_thread.run_sync(injection._client.forget_messages)  # Ours would slow each reading down.
             store.run(damage.commands)
             if (state := (damage.place, store.content(damage.place))) not in tried:
                 tried.add(state)
