@@ -129,10 +129,10 @@ class Comparison:
 
     def without(self, changes: Sequence[Change], others: Sequence[Change]) -> list[Change]:
         """Return the changes that are left if each of the others takes away one that looks the same."""
-        unmatched = Counter(map(self._signature, self.without_clock(others)))
+        unmatched = Counter(map(self.signature, self.without_clock(others)))
         left = []
         for change in self.compared(changes):
-            signature = self._signature(change)
+            signature = self.signature(change)
             unmatched[signature] -= 1
             if unmatched[signature] < 0:
                 left.append(change)
@@ -146,7 +146,7 @@ class Comparison:
         others = (".".join([*names[:position], "*", *names[position + 1 :]]) for position in range(1, len(names)))
         return next((each for each in others if (kind, each) in self.views), path)
 
-    def _signature(self, change: Change) -> tuple[Kind, frozenset[tuple[str, object]]]:
+    def signature(self, change: Change) -> tuple[Kind, frozenset[tuple[str, object]]]:
         return kind_of(change), frozenset(self.seen(change).items())
 
 

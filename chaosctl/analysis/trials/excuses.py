@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from chaosctl.analysis.history.trials import Change, Moment, Trial, WarmUp
-from chaosctl.analysis.trials.comparison import Comparison, Mismatch, cells_at, kind_of
+from chaosctl.analysis.trials.comparison import Comparison, Mismatch, by_kind, cells_at, kind_of
 from chaosctl.analysis.trials.normal import Scope, is_among
 from chaosctl.analysis.trials.rows import CALL_LABEL
 
@@ -80,6 +80,8 @@ class Excuses:
     def _gaps_in_sequences(self, mismatch: Mismatch) -> Iterator[Change]:
         """A number that is always the key of a table's newest row is no counter, also without a foreign key."""
         for found, usual, paths in self._pairs(mismatch):
+            if not found.newest_of:
+                continue
             samples = [row for rows in self.comparison.rows(kind_of(found)) for row in rows]
             rows_by_path = {path: [found, usual, *(row for row in samples if path in row.cells)] for path in paths}
             if all(map(_names_newest_row, rows_by_path, rows_by_path.values())):
@@ -159,14 +161,15 @@ class Excuses:
     def _copies(self, mismatch: Mismatch) -> list[Change]:
         """Return the surplus changes that look like one of the sample's."""
         new = [change for change in mismatch.surplus if change.verb == "new"]
-        return [change for change in new if not self.comparison.without([change], self.usual)]
+        usual = set(map(self.comparison.signature, self.usual if new else ()))
+        return [change for change in new if self.comparison.signature(change) in usual]
 
     def _pairs(self, mismatch: Mismatch) -> Iterator[tuple[Change, Change, list[str]]]:
         """Yield surplus changes, each with a missing one that is probably the same row, and where they differ."""
-        missing = list(mismatch.missing)
+        missing = by_kind(reversed(mismatch.missing))
         for found in mismatch.surplus:
-            if usual := next((each for each in missing if kind_of(each) == kind_of(found)), None):
-                missing = [each for each in missing if each is not usual]
+            if alike := missing[kind_of(found)]:
+                usual = alike.pop()
                 yield found, usual, self.comparison.different_paths(found, usual)
 
 
