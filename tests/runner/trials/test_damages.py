@@ -26,7 +26,8 @@ from tests.runner.trials.test_scenarios import require
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.scaled, pytest.mark.timeout(900)]
 
-SAMPLE_SIZE = 25
+SAMPLE_SIZE = 350 if IS_FULL else 25
+"""Per store. Some change nothing, and do not count. After a change to the rules, try all with 1200."""
 CONTROL_EVERY = 20
 
 
@@ -70,7 +71,7 @@ def try_damages(kind, tunnel, injection, endings):
         damages = list(store.damages())
         random.Random(1).shuffle(damages)
         tried = {(place, store.content(place)) for place in {damage.place for damage in damages}}
-        for number, damage in enumerate(damages if IS_FULL else damages[:SAMPLE_SIZE]):
+        for number, damage in enumerate(damages[:SAMPLE_SIZE]):
             if number % CONTROL_EVERY == 0:
                 assert trio.from_thread.run(injection.read) is None, "the store passes without a damage"
             trio.from_thread.run_sync(injection._client.forget_messages)  # Ours would slow each reading down.
@@ -99,5 +100,5 @@ def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kin
     shares = (f"{len(each)} {name} ({len(each) / total:.1%})" for name, each in sorted(endings.items()))
     print(f"{kind}: {total} damages: {', '.join(shares)}", *sorted(endings.get("silent", [])), sep="\n")
     assert len(endings["silent"]) == 0
-    assert total >= (250 if IS_FULL else SAMPLE_SIZE // 2)
+    assert total >= (200 if IS_FULL else 12)
     assert result.verdict == "pass", result
