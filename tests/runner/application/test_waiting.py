@@ -22,9 +22,13 @@ from chaosctl.support.units import NS_PER_S
 )
 def test_the_wait_ends_when_the_work_is_done_or_stands_still(progress_until, done_at, stall, ends_at):
     time = MockClock(autojump_threshold=0)
+
+    async def sleep(duration_ns):
+        await trio.sleep(duration_ns / NS_PER_S)
+
     clock = SimpleNamespace(
         now_ns=lambda: round(time.current_time() * NS_PER_S),
-        sleep=lambda duration_ns: trio.sleep(duration_ns / NS_PER_S),
+        sleep=sleep,
         stalls=lambda: [(0, stall * NS_PER_S)],
     )
 
