@@ -108,6 +108,13 @@ def access_to(service: ComposeService, project: ComposeProject, kind: str, url: 
     return address.port or port, Login(login.user, login.password, unquote(address.path[1:]) or login.database)
 
 
+def admin_login(service: ComposeService, kind: str) -> Login | None:
+    """Return the superuser that the image of a database creates. The programs' own user may not see all rows."""
+    if kind == "mariadb":
+        return Login("root", service.variable("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD"))
+    return _login_from_variables(service, kind) if kind == "postgresql" else None
+
+
 def stores_data(service: ComposeService, kind: str | None) -> bool:
     """Return whether a service is a server, including those that chaosctl cannot query."""
     return bool(kind or re.search(OTHER_STORES, image_of(service).name))

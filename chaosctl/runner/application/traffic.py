@@ -22,11 +22,12 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET
 from chaosctl.runner.recording.journal import Journal
+from chaosctl.services.servers.system import load_system
 from chaosctl.services.traffic.decoder import Decoder
 from chaosctl.services.traffic.ids import FollowedIds
-from chaosctl.services.traffic.openings import kind_that_opens_with
 from chaosctl.services.traffic.redis import RedisParser
 from chaosctl.services.traffic.stream import Frame
+from chaosctl.services.traffic.tls import TlsFilter
 
 MAX_REMEMBERED = 1024
 """How many requests per run, exchanges per connection, and IDs per exchange are kept, to bound the memory."""
@@ -47,12 +48,15 @@ class Traffic:
         self.new_message_id = new_message_id
         self._server_kind_of_node = system.servers()
         self._left_out = system.left_out_nodes()
-        self._possible_servers = {
-            node: name
-            for name, nodes in system.replicas().items()
-            if not (system.services[name].kind or system.services[name].stub or name in system.client_facing_services())
-            for node in nodes
-        }
+        self._redises = {node for node, kind in system.servers().items() if "redis" in load_system(kind).queries}
+        self.denies_tls = False
+        """Whether servers seem to offer no TLS. Trials need the labels, and a load does not."""
+        self.why_unread: dict[str, str] = {}
+        """By the node of a server: why requests to it could not be read, such as "TLS"."""
+        self.denied_ns: dict[tuple[str, str], int] = {}
+        """By client and server: when a connection that was denied TLS has last ended, or 0 if before time 0."""
+        self.working_links: set[tuple[str, str]] = set()
+        """Those that have carried a message."""
         self.redis_databases: defaultdict[str, set[int]] = defaultdict(set)
         """The numbers of the databases that programs have used, by the node of the server."""
         self._followed_ids = FollowedIds()
@@ -65,7 +69,7 @@ class Traffic:
         """Return the labeller for a new connection. `clients` are the nodes that may have opened it, usually one."""
         if server in self._left_out or self._left_out.issuperset(clients):
             return None
-        decoder = Decoder(self._server_kind_of_node.get(server), self._followed_ids)
+        decoder = Decoder(self._followed_ids, is_redis=server in self._redises)
         return Connection(self, decoder, next(self._connection_numbers), clients, server)
 
     def saw_bypass(self, node: str, address: str) -> None:
@@ -74,12 +78,14 @@ class Traffic:
         if node not in self._server_kind_of_node and node not in self._left_out:
             self.record_unlabelled(node, address, f"{node} is connected to {address}, past chaosctl and its faults.")
 
-    def saw_opening(self, server: str, data: bytes) -> None:
-        """Record that a program is really a database or broker, if the first bytes of a connection show that."""
-        if (name := self._possible_servers.get(server)) and (kind := kind_that_opens_with(data)):
-            advice = f'Set system.services.{name}.kind = "{kind}", or leave_out = true.'
-            why = f"{name} speaks the protocol of {kind}, but has no `kind`, so its data was not compared. {advice}"
-            self.record_unlabelled(server, server, why)
+    def tls_problems(self, since_ns: int = 0) -> list[str]:
+        """Return a text for each link whose connections end unused after we have denied them TLS."""
+        return [
+            f"{client} hung up on {server} without a request, after chaosctl had offered no TLS, which it cannot read. "
+            "If either of them or the login requires TLS, make that optional for this test."
+            for (client, server), time_ns in self.denied_ns.items()
+            if time_ns >= since_ns and (client, server) not in self.working_links
+        ]
 
     def saw_refused_call(self, node: str, why: str) -> None:
         self.journal.event(CallRefused, node=node, why=why)
@@ -156,16 +162,16 @@ class Connection:
         self._number = number
         self._clients = clients  # Several, if the proxy could not tell which of them has connected.
         self._server = server
-        self._is_new = True
+        self._tls_filter = TlsFilter()
         self._ids_by_exchange: dict[int, frozenset[str]] = {}
         self._in_transit: dict[int, LabelledMessage] = {}
 
+    def without_tls(self, data: bytes, *, from_client: bool) -> tuple[bytes, bytes]:
+        return self._tls_filter.apply(data, from_client=from_client) if self._traffic.denies_tls else (data, b"")
+
     def read(self, data: bytes, *, from_client: bool) -> Iterator[tuple[int, LabelledMessage]]:
         """Announce each message in the data, and yield it with the offset at which it starts."""
-        frames = self._decoder.feed(data, from_client=from_client)
-        if self._is_new:
-            self._is_new = False
-            self._traffic.saw_opening(self._server, data)
+        frames = self._decoder.feed(data, from_client=from_client) if data else []
         if len(self._clients) > 1:  # A message needs a known sender, so these get no labels.
             if frames:
                 why = f"A program sent data to {self._server}, and hung up before chaosctl could tell which."
@@ -176,10 +182,12 @@ class Connection:
         if reason := self._decoder.unreadable:
             why = f"Not read: the traffic between {client} and {self._server} ({reason}). Faults hit it by its turns."
             self._traffic.record_unlabelled(client, self._server, why, UnreadTraffic)
+            self._traffic.why_unread[self._server] = reason
         if frames and from_client and isinstance(self._decoder.parser, RedisParser):
             self._traffic.redis_databases[self._server].add(self._decoder.parser.database)
         source, dest = (client, self._server) if from_client else (self._server, client)
         for frame in frames:
+            self._traffic.working_links.add((client, self._server))
             message = self._label_frame(frame, source, dest)
             self._in_transit[message.id] = message
             self._traffic.announce(message, _sent_row(message))
@@ -207,6 +215,9 @@ class Connection:
     def close(self) -> None:
         """Log the messages that were read but never delivered as dropped."""
         self.client_left()
+        if self._tls_filter.has_denied and len(self._clients) == 1:
+            journal = self._traffic.journal
+            self._traffic.denied_ns[self._clients[0], self._server] = journal.now_ns() if journal.has_begun else 0
         for message in self._in_transit.values():
             self._log(message, "dropped", RESET)
 

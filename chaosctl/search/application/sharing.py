@@ -13,6 +13,7 @@ from pathlib import Path
 
 from chaosctl.analysis.history.files.folder import LATEST_LINK
 from chaosctl.experiment.model import Experiment
+from chaosctl.services.adapter.commands import ABSOLUTE_PATH
 from chaosctl.services.linux.addresses import EPHEMERAL_RANGE_FILE
 from chaosctl.services.linux.process_tree import descendants
 from chaosctl.support.masking import expand, mask
@@ -22,9 +23,6 @@ MAX_SCANNED_FILES = 30_000
 
 SKIPPED_FOLDERS = ("__pycache__", "node_modules", "site-packages")
 """They are large, and have code."""
-
-ABSOLUTE_PATH = re.compile(r"(?<![\w}./])/+([\w.@-]+/[\w./@-]+)")
-"""As in `--db=/var/app.db` and `sqlite:////var/app.db`. `{data}/a/b` is none, and `/tmp` alone is everybody's."""
 
 LISTENING = "0A"
 """The state of a socket in /proc/net/tcp."""

@@ -144,6 +144,8 @@ def _serve(driver: SystemDriver, programs: ServicePrograms, output: _Output, tim
             case "query":
                 query = msgspec.convert(message["body"], QueryRequest)
                 workers.submit(partial(driver.answer_query, query))
+            case "tunnel":
+                threading.Thread(target=driver.system.tunnel, args=[message["body"]["path"]], daemon=True).start()
             case "terminate":
                 programs.terminate(when_ended=partial(output.report, TERMINATED))
             case "exit":

@@ -6,6 +6,7 @@ The program itself keeps running, so `service_programs.py` starts it. A `Command
 """
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Mapping
@@ -14,6 +15,9 @@ import msgspec
 
 from chaosctl.experiment.services.placeholders import PlaceholderValues, fill, fill_text, placeholders
 from chaosctl.services.servers.system import Refused, ServerNode
+
+ABSOLUTE_PATH = re.compile(r"(?<![\w}./])/+([\w.@-]+/[\w./@-]+)")
+"""As in `--db=/var/app.db` and `sqlite:////var/app.db`. `{data}/a/b` is none, and `/tmp` alone is everybody's."""
 
 
 def node_values(node: ServerNode, member_template: str) -> dict[str, object]:

@@ -9,9 +9,11 @@ A server has a class of its own. For a program, this class does what the service
 """
 
 import os
+import socket
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import ClassVar
@@ -20,15 +22,17 @@ import msgspec
 
 from chaosctl.experiment.services.placeholders import fill_text, write_filled
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.adapter.commands import Command, fill_command, node_values
+from chaosctl.services.adapter import sqlite_files
+from chaosctl.services.adapter.commands import ABSOLUTE_PATH, Command, fill_command, node_values
 from chaosctl.services.adapter.http.json_paths import ids_or_count_at, parse_body, value_at
 from chaosctl.services.adapter.http.messages import Response
 from chaosctl.services.adapter.http.operations import Operation, Operations, OwnOperations, StandardOperations
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.session import HttpSession
-from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.containers.container import join_sockets
+from chaosctl.services.linux.process_tree import descendants, open_files
 from chaosctl.services.linux.tcp_table import has_tcp_socket
-from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery
+from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery, SqliteQuery
 from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System
 
 MAX_SILENT_START_S = 5.0
@@ -200,13 +204,36 @@ class Program(System):
     def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
         return self._operations.perform, [operation]
 
-    def query(self, session: HttpSession, query: HttpQuery | CommandQuery) -> list[object]:
-        """Return the values in the response to a GET request, or the lines that a command prints."""
+    def query(self, session: HttpSession, query: HttpQuery | CommandQuery | SqliteQuery) -> list[object]:
+        """Return the values in the response to a GET request, the lines that a command prints, or paths."""
         match query:
             case HttpQuery(url_path, json_path):
                 return self._query_http(session, url_path, json_path)
             case CommandQuery(words):
                 return self._query_command(words)
+            case SqliteQuery(since_s, among):
+                return [*self._sqlite_files(since_s, among)]
+
+    def _sqlite_files(self, since_s: float, among: list[str]) -> list[str]:
+        if container := self.node.container:
+            source, places = Path(sqlite_files.__file__).read_text(), among or [sqlite_files.CONTAINER_ROOT]
+            return container.run_python_beside(source, str(since_s), *places, timeout_s=MAX_QUERY_S).splitlines()
+        return sqlite_files.written_since(since_s, among or self._places())
+
+    def _places(self) -> set[str]:
+        """Return the program's folders, the paths in its settings, and the files that it has open."""
+        words = fill_command(self.options.start, self._values, self.node, self.options.member)
+        named = [f"/{path}" for word in (*words, *self.environment.values()) for path in ABSOLUTE_PATH.findall(word)]
+        opened = [file for pid in descendants(os.getpid()) for file in open_files(pid) if os.path.isfile(file)]
+        return set(map(os.path.realpath, [self.node.folder, self.working_folder or self.node.folder, *named, *opened]))
+
+    def tunnel(self, path: str) -> None:
+        """Pass bytes between a Unix socket of the runner and the program, until both have closed."""
+        with suppress(OSError, Refused), socket.socket(socket.AF_UNIX) as runner:
+            runner.connect(path)
+            with self._session.open_socket() as program:
+                program.settimeout(None)
+                join_sockets(runner, program)
 
     def _query_command(self, words: list[str]) -> list[object]:
         command = Command(

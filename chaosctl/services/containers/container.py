@@ -48,6 +48,18 @@ class Container(msgspec.Struct, frozen=True):
     """Replaces the first port of a server's `System`: 5433 if the project has moved PostgreSQL away from 5432."""
     login: Login | None = None
     """For a server. The password is still `${NAME}`."""
+    admin_login: Login | None = None
+    """The same for a database's superuser, whom it may not admit."""
+
+    def run_python_beside(self, source: str, *arguments: str, timeout_s: float) -> str:
+        """Run a script that sees the container's files at /proc/1/root, and return its output. Raises OSError.
+
+        The container itself may have no Python, and not even a shell.
+        """
+        image = _docker("container", "inspect", "--format={{.Image}}", self.anchor_name).strip()
+        access = [f"--pid=container:{self.name}", "--cap-add=SYS_PTRACE", "--security-opt=label=disable", "--user=0"]
+        command = ["--entrypoint=python3", image, "-I", "-S", "-c", source, *arguments]
+        return _docker("run", "--rm", "--network=none", *access, *command, timeout_s=timeout_s)
 
     def command_inside(self, *words: str) -> list[str]:
         """Return the command that runs a program in the container."""
@@ -129,17 +141,23 @@ class AttachedContainer:
             for host in self._hosts:
                 with suppress(OSError), anchor.new_socket(self._container.anchor_socket) as server:
                     server.connect((host, port))
-                    requests = _in_background(_copy, client, server)
-                    _copy(server, client)
-                    requests.join()
+                    join_sockets(client, server)
                     return
             # Nothing listens. Closing with a linger time of 0 sends a reset, as a closed port would.
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
+def join_sockets(client: socket.socket, server: socket.socket) -> None:
+    """Pass all bytes on in both directions, until both have ended."""
+    requests = _in_background(_copy, client, server)
+    _copy(server, client)
+    requests.join()
+
+
 def _copy(source: socket.socket, dest: socket.socket) -> None:
-    with suppress(OSError):
+    with suppress(OSError):  # A Unix socket has no such option.
         dest.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    with suppress(OSError):
         while data := source.recv(READ_BYTES):
             dest.sendall(data)
     with suppress(OSError):

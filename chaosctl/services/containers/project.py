@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from chaosctl.experiment.compose.credentials import hide_project_secrets, store_secret
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Settings, read_project
 from chaosctl.experiment.compose.safety import why_unsafe
-from chaosctl.experiment.compose.servers import access_to, data_folders
+from chaosctl.experiment.compose.servers import access_to, admin_login, data_folders
 from chaosctl.experiment.model import SystemTable
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
 from chaosctl.services.containers.container import Container
@@ -89,7 +89,9 @@ class Containers:
             return container
         port, login = access_to(project.services[node], project.original, table.kind, masking.expand(table.url))
         password = store_secret(project.original, login.password)
-        return replace(container, server_port=port, login=replace(login, password=password))
+        if admin := admin_login(project.services[node], table.kind):
+            admin = replace(admin, password=store_secret(project.original, admin.password), database=login.database)
+        return replace(container, server_port=port, login=replace(login, password=password), admin_login=admin)
 
     # Creating and removing
 

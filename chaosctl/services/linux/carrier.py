@@ -89,6 +89,9 @@ class Labeller(Protocol):
 class LabelledConnection(Protocol):
     """The messages of one connection."""
 
+    def without_tls(self, data: bytes, *, from_client: bool) -> tuple[bytes, bytes]:
+        """Return what to `read` and pass on in place of `data`, and what to answer its sender."""
+
     def read(self, data: bytes, *, from_client: bool) -> Iterator[tuple[int, LabelledMessage]]:
         """Yield the start offset and the label of each message that ends in `data`.
 

@@ -132,7 +132,7 @@ class Pipe:
     async def read(self) -> None:
         """Transmit the sender's data, followed by its close, its reset, or both."""
         while data := await self._receive():
-            for part in self._split_at_faults(data):
+            for part in self._split_at_faults(await self._without_tls(data)):
                 if part.ending is _Flag.REFUSAL:
                     await self._transmit(part.ending, part.messages, part.delay_ns)
                     while await self._sender.receive():
@@ -165,6 +165,14 @@ class Pipe:
             await self._transmit_data(self._unfinished, (), delay_ns=0)
             self._unfinished = b""
         return await self._sender.receive() if data is None else data
+
+    async def _without_tls(self, data: bytes) -> bytes:
+        if self._labelled_connection is None:
+            return data
+        data, answer = self._labelled_connection.without_tls(data, from_client=self._from_client)
+        if answer:
+            await self._sender.send(answer)
+        return data
 
     def _split_at_faults(self, received: bytes) -> list[_Part]:
         """Split received bytes, so that a new part begins at each message that a fault hits, such as a COMMIT.

@@ -3,6 +3,8 @@
 P. Alvaro, K. Kingsbury, "Jepsen: MySQL 8.0.34" (2023): REPEATABLE READ loses updates, and reads are not repeatable.
 """
 
+import codecs
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
@@ -33,6 +35,14 @@ SETUP_STATEMENTS = (
     f"GRANT ALL ON {APP_NAME}.* TO {APP_NAME}@'%'",
     f"USE {APP_NAME}",
 )
+
+LENIENT_UTF8 = codecs.CodecInfo(
+    codecs.utf_8_encode,
+    lambda data, _errors="": (bytes(data).decode(errors="backslashreplace"), len(data)),
+    name="chaosctl_utf8",
+)
+"""The server stores halves of surrogate pairs, which Python rejects. PyMySQL takes a codec, but no error handler."""
+codecs.register({LENIENT_UTF8.name: LENIENT_UTF8}.get)
 
 
 class MariaDbOptions(SystemOptions, frozen=True):
@@ -100,10 +110,27 @@ class MariaDb(SqlSystem):
         return [*run_as("mysql"), *_server_command(folder), "--skip-networking", f"--socket={address}"]
 
     def connect(self) -> "Connection[Any]":
+        return self._log_in(self.node.login or Login(APP_NAME, database=APP_NAME))
+
+    def is_ready(self, client: "Connection[Any]") -> bool:
+        """Log in as root too. After each start, MySQL 8 asks the first client of each user for TLS or RSA.
+
+        A program is offered no TLS, and may lack RSA. It needs neither if we have been the first.
+        """
+        if login := self.admin_login():
+            with suppress(client.OperationalError):
+                self._log_in(login).close()
+        return True
+
+    def connect_for_tables(self, login: Login | None, database: str = "") -> "Connection[Any]":  # noqa: ARG002 - one sees all.
+        connection = self._log_in(login) if login else self.connect()
+        connection.encoding = LENIENT_UTF8.name
+        return connection
+
+    def _log_in(self, login: Login) -> "Connection[Any]":
         import pymysql  # noqa: PLC0415 - an optional dependency.
 
         host, port = self.node.listen_address(PORT)
-        login = self.node.login or Login(APP_NAME, database=APP_NAME)
         return pymysql.connect(
             host=host,
             port=port,

@@ -19,6 +19,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
+from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.power_cut import can_lose_power
 from chaosctl.services.linux.programs import find_program
@@ -40,9 +41,14 @@ if TYPE_CHECKING:
 
 PORT = 5432
 
+READER = "chaosctl"
+"""The role that reads the tables, also those with row-level security."""
+
 SETUP_STATEMENTS = (
     f"CREATE ROLE {APP_NAME} LOGIN CREATEDB REPLICATION IN ROLE pg_monitor",
     f"CREATE DATABASE {APP_NAME} OWNER {APP_NAME}",
+    f"CREATE ROLE {READER} LOGIN BYPASSRLS IN ROLE {APP_NAME}, pg_read_all_data",
+    f"ALTER ROLE {READER} SET search_path = {APP_NAME}, public",
 )
 
 COMMON_SETTINGS = {
@@ -152,7 +158,7 @@ class PostgreSql(SqlSystem):
         if self.node.is_tested:
             statements = (*CREATE_TABLES, f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {APP_NAME}")
             initialize_data_folder(data.parent, "postgres", [*single_user, APP_NAME], "\n".join(statements))
-        (data / "pg_hba.conf").write_text(f"host all,replication {APP_NAME} all trust\n")
+        (data / "pg_hba.conf").write_text(f"host all,replication {APP_NAME},{READER} all trust\n")
 
     def _settings(self) -> dict[str, str]:
         host, port = self.node.listen_address(PORT)
@@ -207,14 +213,24 @@ class PostgreSql(SqlSystem):
             self._local_readers[client] = psycopg.connect(_conninfo(self.node.listen(PORT)))
         return client
 
-    def connect_to_database(self, name: str) -> "Connection":
+    def admin_login(self) -> Login | None:
+        return super().admin_login() if self.node.container else Login(READER)
+
+    def connect_for_tables(self, login: Login | None, database: str = "") -> "Connection":
         import psycopg  # noqa: PLC0415 - an optional dependency.
 
-        if login := self.node.login:
-            return psycopg.connect(
-                _conninfo(self.node.listen(PORT)), user=login.user, password=login.password, dbname=name
-            )
-        return psycopg.connect(self._primary_conninfo(), dbname=name)
+        from chaosctl.services.servers.postgresql_values import accept_all_values  # noqa: PLC0415 - as above.
+
+        connection = self.connect()  # A subclass may connect in its own way.
+        if login or database:
+            with connection as usual:
+                info = usual.info
+                login = login or Login(info.user, info.password)
+                connection = psycopg.connect(
+                    info.dsn, user=login.user, password=login.password, dbname=database or info.dbname
+                )
+        accept_all_values(connection)
+        return connection
 
     def txn(self, client: "Connection", micro_operations: list[MicroOperation]) -> list[MicroOperation]:
         """Run a transaction. With `reads = "every-node"`, a read-only one runs on the local server."""

@@ -69,7 +69,15 @@ class BacklogQuery(msgspec.Struct, frozen=True, tag="backlog"):
     """All queues of a broker, or whatever may serve as one. Its one value is their sizes by name."""
 
 
-Query = SqlQuery | RedisQuery | QueueQuery | HttpQuery | CommandQuery | TablesQuery | BacklogQuery
+class SqliteQuery(msgspec.Struct, frozen=True, tag="sqlite"):
+    """The paths of the SQLite files of a program that were written since a time, in seconds since 1970."""
+
+    since_s: float
+    among: list[str] = []
+    """The result of an earlier query, to spare another search."""
+
+
+Query = SqlQuery | RedisQuery | QueueQuery | HttpQuery | CommandQuery | TablesQuery | BacklogQuery | SqliteQuery
 
 
 def query_of(table: "QueryTable") -> Query:
@@ -86,6 +94,12 @@ class QueryRequest(msgspec.Struct, frozen=True, tag="query"):
 
     query: Query
     file: str
+
+
+class TunnelRequest(msgspec.Struct, frozen=True, tag="tunnel"):
+    """The runner's message to an adapter: connect this Unix socket with the HTTP port of the program."""
+
+    path: str
 
 
 class QueryResult(msgspec.Struct, frozen=True):

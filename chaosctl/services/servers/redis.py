@@ -5,6 +5,7 @@ writes before it answers, and syncs every second or every time (Redis manual, "R
 """
 
 import json
+import math
 import re
 import time
 import zlib
@@ -78,6 +79,7 @@ VALUE_IN_LUA = """
 redis.call('SELECT', ARGV[1])
 local key, kind = KEYS[1], redis.call('TYPE', KEYS[1]).ok
 local commands = {
+    [kind] = kind ~= 'none' and {'DUMP', key} or nil, ['ReJSON-RL'] = {'JSON.GET', key},  -- The types of modules.
     string = {'GETRANGE', key, 0, 32000}, hash = {'HGETALL', key}, set = {'SMEMBERS', key},
     list = {'LRANGE', key, 0, -1}, zset = {'ZRANGE', key, 0, -1, 'WITHSCORES'}, stream = {'XRANGE', key, '-', '+'}}
 return commands[kind] and {redis.call('PTTL', key), kind, redis.call(unpack(commands[kind]))} or {}
@@ -193,7 +195,7 @@ def _redis_value(kind: bytes, content: Any) -> object:
         return [_redis_value(b"hash", fields) for _id, fields in content]
     if kind in (b"hash", b"zset"):
         pairs = zip(content[::2], content[1::2], strict=True)
-        return {name.decode(errors="replace"): _redis_value(b"", value) for name, value in pairs}
+        return {name.decode(errors="backslashreplace"): _redis_value(b"", value) for name, value in pairs}
     return [_redis_value(b"", each) for each in content]
 
 

@@ -11,13 +11,18 @@ List-append is the default workload. A list reveals the order of its writes, so 
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cached_property
 from typing import Any, ClassVar, Literal, TypeVar
 
+from msgspec.structs import replace
+
+from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.servers.queries import SqlQuery, TablesQuery
 from chaosctl.services.servers.system import Refused, System
-from chaosctl.services.servers.tables import Scanner, TableReader
+from chaosctl.services.servers.tables import Scanner, TableReader, TablesReading
+from chaosctl.support.masking import expand
 
 T = TypeVar("T")
 
@@ -45,6 +50,8 @@ class SqlSystem(System):
     scanner: ClassVar[type[Scanner]]
     upserts: ClassVar[dict[WriteKind, str]]
     """The server's statements that extend an object and that overwrite it. Both take the key and a text."""
+    _reader_connection: DbConnection = None
+    _reader_login: Login | None = None
 
     def txn(self, client: DbConnection, micro_operations: list[MicroOperation]) -> list[MicroOperation]:
         """Run micro-operations in one transaction, and return them with the reads filled in."""
@@ -71,15 +78,35 @@ class SqlSystem(System):
 
     def query(self, client: DbConnection, query: SqlQuery | TablesQuery) -> list[object]:
         if isinstance(query, TablesQuery):
-            return [self._table_reader.read(client, query.after)]
+            return [self._read_tables(client, query.after)]
         return _select_column(client, query.sql)
+
+    def _read_tables(self, client: DbConnection, after: str) -> TablesReading:
+        connection, self._reader_connection = self._reader_connection, None  # After an error, the next one is new.
+        connection = connection or self._connect_reader(client)
+        reading = self._table_reader.read(connection, after)
+        self._reader_connection = connection
+        return reading
+
+    def _connect_reader(self, client: DbConnection) -> DbConnection:
+        """Log in as a user who sees all rows, if the server admits one. Otherwise, as the application does."""
+        self._reader_login = self.admin_login()
+        with suppress(client.OperationalError):
+            return self.connect_for_tables(self._reader_login)
+        self._reader_login = None
+        return self.connect_for_tables(None)
+
+    def admin_login(self) -> Login | None:
+        """Return the login of a user who may see all rows, if one is known."""
+        login = self.node.container.admin_login if self.node.container else None
+        return login and replace(login, password=expand(login.password))
 
     @cached_property
     def _table_reader(self) -> TableReader:
-        return TableReader(self.scanner, self.connect_to_database)
+        return TableReader(self.scanner, lambda name: self.connect_for_tables(self._reader_login, name))
 
-    def connect_to_database(self, name: str) -> DbConnection:
-        """Return a connection to another database of this server, if its `scanner` needs that."""
+    def connect_for_tables(self, login: Login | None, database: str = "") -> DbConnection:
+        """Return a connection that can fetch any value. Login and database default to those of `connect`."""
         raise NotImplementedError
 
     def _write_object(self, cursor: Cursor, kind: WriteKind, key: int, value: int) -> None:

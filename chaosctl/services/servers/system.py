@@ -209,6 +209,10 @@ class System:
     def run_once_programs(self) -> None:
         """Run the services with `once` that this node is given. Called before its first `start`."""
 
+    def tunnel(self, path: str) -> None:
+        """Carry a WebSocket of a scenario, which the runner offers at this Unix socket."""
+        raise NotImplementedError
+
     def method_for(self, operation: dict[str, Any]) -> tuple[Callable[..., Any], list[Any]]:
         """Return the method that does a client's request, and its arguments after the client."""
         method = getattr(self, operation["type"], None)

@@ -53,6 +53,8 @@ class TablesReading(msgspec.Struct):
     """Whether it has all rows, and not only the parts that have changed."""
     tables: dict[str, TableRows]
     too_large: list[str]
+    hidden: list[str] = []
+    """The tables that are left out because the login may not see all of them."""
 
 
 class TableReader:
@@ -78,6 +80,7 @@ class TableReader:
                 tables = self._databases.setdefault(name, _DatabaseReader(self._scanner_class())).read(other)
                 reading.tables |= {f"{name}.{table}": rows for table, rows in tables.items()}
         reading.too_large = [table for database in self._databases.values() for table in database.too_large]
+        reading.hidden = [table for database in self._databases.values() for table in database.hidden]
         self._token = reading.token
         return reading
 
@@ -87,6 +90,7 @@ class _DatabaseReader:
 
     def __init__(self, scanner: Scanner) -> None:
         self.too_large: list[str] = []
+        self.hidden: list[str] = []
         self.other_databases: list[str] = []
         """Those that need a connection of their own, and may have changed at the last reading."""
         self._scanner = scanner
@@ -100,7 +104,10 @@ class _DatabaseReader:
             cursor.execute(self._scanner.catalogue_sql)
             if (catalogue := cursor.fetchall()) != self._catalogue:  # A table or a column has appeared.
                 self._catalogue = catalogue
-                self._tables = [table for table in self._list_tables(cursor) if table.name not in self.too_large]
+                cursor.execute(self._scanner.hidden_sql)
+                self.hidden = [name for (name,) in cursor.fetchall()]
+                left_out = {*self.too_large, *self.hidden}
+                self._tables = [table for table in self._list_tables(cursor) if table.name not in left_out]
             changed = self._read_changes(cursor)
             self.other_databases = self._scanner.other_databases(cursor)
         connection.commit()
@@ -156,7 +163,8 @@ class _DatabaseReader:
         if parts:
             part = self._scanner.part_sql(table)
             numbers = ", ".join(map(str, parts))
-            cursor.execute(f"SELECT {part}, t.* FROM {table.source} t WHERE ({part}) IN ({numbers})")  # noqa: S608 - as above.
+            columns = self._scanner.values_sql(table)
+            cursor.execute(f"SELECT {part}, {columns} FROM {table.source} t WHERE ({part}) IN ({numbers})")  # noqa: S608 - as above.
             for number, *values in cursor.fetchall():
                 key = [values[position] for position in table.key] or values
                 rows.parts[number].append((repr(key), [_cell(value) for value in values]))
@@ -216,6 +224,12 @@ class Scanner(Protocol):
     catalogue_sql: str
     """Returns something else as soon as there is a new table."""
 
+    hidden_sql: str
+    """Lists the tables with rows or columns that the login may not see."""
+
+    def values_sql(self, table: _Table) -> str:
+        """Return the list of all columns."""
+
     def other_databases(self, cursor: Any) -> list[str]:
         """Return those that this connection cannot see, if they may have changed before the last `touched`."""
 
@@ -248,6 +262,12 @@ class PostgreSqlScanner:
     catalogue_sql = (
         "SELECT count(*), max(oid), sum(relnatts) FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't'"
     )
+    hidden_sql = """
+        SELECT CASE WHEN pg_table_is_visible(c.oid) THEN relname::text ELSE nspname || '.' || relname END
+        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        WHERE relkind IN ('r', 'p') AND NOT relispartition AND nspname !~ '^(pg_|information_schema$)'
+            AND (row_security_active(c.oid)
+                OR NOT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')))"""
     _last_snapshot: str | None = None
     _is_touched = True
 
@@ -262,6 +282,9 @@ class PostgreSqlScanner:
 
     def part_sql(self, table: _Table) -> str:  # noqa: ARG002 - the same for all.
         return f"hashtid(ctid) & {PART_COUNT - 1}"
+
+    def values_sql(self, table: _Table) -> str:  # noqa: ARG002
+        return "t.*"
 
     def version_sql(self, table: _Table) -> str:  # noqa: ARG002
         # `age` counts from the present, so the difference of two is constant. Casting `xmin` would be much slower.
@@ -291,6 +314,9 @@ class MariaDbScanner:
         SELECT {_SOURCE}, column_name, referenced_table_name FROM information_schema.key_column_usage
         WHERE {_IS_USERS} AND referenced_table_name IS NOT NULL"""  # noqa: S608
     catalogue_sql = f"SELECT count(*), max(create_time) FROM {_TABLES}"  # noqa: S608
+    hidden_sql = f"""
+        SELECT DISTINCT {_NAME} FROM information_schema.columns
+        WHERE {_IS_USERS} AND privileges NOT LIKE '%select%' """  # noqa: S608
     _last_asked: datetime | None = None
     """On the server's clock."""
 
@@ -300,6 +326,9 @@ class MariaDbScanner:
     def part_sql(self, table: _Table) -> str:
         key = [table.columns[position] for position in table.key]
         return f"{self._checksum(key or table.columns)} & {PART_COUNT - 1}"
+
+    def values_sql(self, table: _Table) -> str:
+        return ", ".join(map(self._quoted, table.columns))  # `*` would leave out the invisible ones.
 
     def version_sql(self, table: _Table) -> str:
         return self._checksum(table.columns)
@@ -316,6 +345,9 @@ class MariaDbScanner:
         names = {name for name, written, _now in rows if written and written >= previous - MAX_TRANSACTION}
         return [table for table in tables if table.name in names]
 
+    def _quoted(self, column: str) -> str:
+        return "`{}`".format(column.replace("`", "``"))
+
     def _checksum(self, columns: list[str]) -> str:
-        names = ("`{}`".format(column.replace("`", "``")) for column in columns)
+        names = map(self._quoted, columns)
         return "CRC32(CONCAT_WS(',', {}))".format(", ".join(f"IFNULL(CAST({name} AS BINARY), 0xFF)" for name in names))

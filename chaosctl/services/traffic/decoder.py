@@ -2,15 +2,13 @@ r"""Turns the bytes of one connection into labelled frames, without I/O and with
 
 The runner creates a `Decoder` for each connection through the TCP proxy, and feeds it both directions:
 
-    decoder = Decoder("redis")
+    decoder = Decoder(is_redis=True)
     decoder.feed(b"GET user:17\r\n", from_client=True)  # One frame: "GET user:*"
     decoder.feed(b"$-1\r\n", from_client=False)         # One frame: "empty answer to GET user:*"
 
 A *frame* is one message with its place in the bytes. Its *label* says what the message does, without the values that
 differ between requests. Faults can aim at a label. Traffic that we cannot read is cut into turns.
 """
-
-from functools import partial
 
 from chaosctl.services.traffic.amqp import AmqpParser
 from chaosctl.services.traffic.http import HttpParser
@@ -20,16 +18,9 @@ from chaosctl.services.traffic.mariadb import MariaDbParser
 from chaosctl.services.traffic.postgresql import PostgreSqlParser
 from chaosctl.services.traffic.redis import RedisParser
 from chaosctl.services.traffic.smtp import GREETING, SmtpParser
-from chaosctl.services.traffic.stream import ByteStream, Frame, Parser, Parsing, Unreadable
+from chaosctl.services.traffic.stream import ByteStream, Frame, Parser, Unreadable
 
-PARSERS: dict[str, type[Parser]] = {
-    "postgresql": PostgreSqlParser,
-    "mariadb": MariaDbParser,
-    "galera": MariaDbParser,
-    "redis": RedisParser,
-    "redis-sentinel": RedisParser,
-    "rabbitmq": AmqpParser,
-}
+PARSER_BY_CLIENTS_BYTE: dict[bytes, type[Parser]] = {b"\0": PostgreSqlParser, b"*": RedisParser, b"A": AmqpParser}
 
 TLS_HANDSHAKE = b"\x16"
 """The first byte of a TLS connection."""
@@ -38,24 +29,24 @@ TLS_HANDSHAKE = b"\x16"
 class Decoder:
     """Labels the messages of one connection.
 
-    `kind` is the server's, such as "postgresql". Any other means SMTP if the server greets first, and else HTTP.
+    The first byte chooses the parser, which gives up if the next ones do not fit. Only Redis also takes plain words,
+    which begin as HTTP does. Those are read only if the server `is_redis`.
     """
 
-    def __init__(self, kind: str | None, ids: FollowedIds | None = None) -> None:
+    def __init__(self, ids: FollowedIds | None = None, *, is_redis: bool = False) -> None:
+        self.parser: Parser | None = None
         self.unreadable: str | None = None
         """Why the frames are only turns from now on, such as "TLS". It is set once."""
         self._ids = ids or FollowedIds()
-        self._may_be_smtp = kind not in PARSERS
-        self._use(PARSERS[kind]() if kind in PARSERS else HttpParser())
+        self._is_redis = is_redis
         self._turns = _Turns(self._ids)
 
     def feed(self, data: bytes, *, from_client: bool) -> list[Frame]:
         """Return the messages that end in these bytes, in order. Call it before you pass them on. It never raises."""
+        if self.parser is None:
+            self._choose_parser(bytes(data[:1]), from_client=from_client)
         if self.unreadable:
             return self._turns.feed(data, from_client=from_client)
-        if self._may_be_smtp and not from_client and data.startswith(GREETING[:1]):
-            self._use(SmtpParser())
-        self._may_be_smtp = False
         stream = self._client_stream if from_client else self._server_stream
         try:
             stream.feed(bytes(data))
@@ -69,17 +60,21 @@ class Decoder:
 
     def unfinished_start(self) -> int | None:
         """Return where a request begins in the client's latest bytes, if they have its head but not all of its body."""
-        return None if self.unreadable else self._client_stream.unfinished_start
+        return None if self.unreadable or not self.parser else self._client_stream.unfinished_start
 
     def refusal(self, exchange: int, status: int) -> bytes | None:
         """Return the answer that refuses a request that `is_refusable`. None while earlier answers are missing."""
         assert isinstance(self.parser, HttpParser | SmtpParser), "no other parser finds refusable requests"
         return self.parser.refusal(exchange, status)
 
-    def _use(self, parser: Parser) -> None:
-        self.parser = parser
-        self._client_stream = ByteStream(self._ids, partial(_read_client, parser))
-        self._server_stream = ByteStream(self._ids, parser.read_server)
+    def _choose_parser(self, first_byte: bytes, *, from_client: bool) -> None:
+        if not from_client:
+            self.parser = SmtpParser() if GREETING.startswith(first_byte) else MariaDbParser()
+        else:
+            self.parser = RedisParser() if self._is_redis else PARSER_BY_CLIENTS_BYTE.get(first_byte, HttpParser)()
+            self.unreadable = "TLS" if first_byte == TLS_HANDSHAKE else None
+        self._client_stream = ByteStream(self._ids, self.parser.read_client)
+        self._server_stream = ByteStream(self._ids, self.parser.read_server)
 
 
 class _Turns:
@@ -126,13 +121,3 @@ class _Turns:
             ids=ids,
         )
         return [frame]
-
-
-def _read_client(parser: Parser, stream: ByteStream) -> Parsing[None]:
-    """Run the parser on the client's bytes, unless they begin with a TLS handshake."""
-    # A MariaDB client begins with a length, which may equal TLS_HANDSHAKE by chance. That protocol turns to TLS only
-    # during its login, and its parser notices that.
-    first_byte = yield from stream.peek()
-    if first_byte == TLS_HANDSHAKE and not isinstance(parser, MariaDbParser):
-        raise Unreadable("TLS")
-    yield from parser.read_client(stream)

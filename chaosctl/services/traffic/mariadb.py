@@ -62,6 +62,8 @@ class MariaDbParser:
             stream.end_message(request.meaning)
 
     def _read_login(self, stream: ByteStream) -> Parsing[None]:
+        if not self._capabilities:  # The server has sent too little for a greeting.
+            raise Unreadable("unknown protocol")
         login = yield from wire.read_packet(stream)
         # The server's greeting came first, with what it offers. Only what both sides support is in force.
         self._capabilities &= wire.client_capabilities(login.payload)
@@ -97,7 +99,7 @@ class MariaDbParser:
     # From the server. A method that takes a `payload` reads the rest of what begins with it.
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
-        greeting = yield from read_server_payload(stream)
+        greeting = yield from wire.read_greeting(stream)
         self._capabilities = wire.server_capabilities(greeting)
         self._unanswered.append(Request(Command.CHANGE_USER))  # The first login is answered like a later one.
         while True:

@@ -9,7 +9,7 @@ See https://mariadb.com/kb/en/clientserver-protocol/. `mariadb.py` follows the c
 from enum import IntEnum
 from typing import NamedTuple
 
-from chaosctl.services.traffic.stream import MAX_KEPT_BYTES, ByteStream, Parsing
+from chaosctl.services.traffic.stream import MAX_KEPT_BYTES, ByteStream, Parsing, Unreadable
 
 # Packets.
 
@@ -68,6 +68,18 @@ class Capability(IntEnum):
     ZSTD = 1 << 26
     QUERY_ATTRIBUTES = 1 << 27
     CACHE_METADATA = 1 << 36
+
+
+GREETING_START = b"\0\0\0\x0a"
+"""After the first byte of its size: the rest of that, the packet's number 0, and the protocol's version 10."""
+
+
+def read_greeting(stream: ByteStream) -> Parsing[bytes]:
+    """Return the payload of the server's first packet, without the protocol's version."""
+    (size,) = yield from stream.read(1)
+    if (yield from stream.read(len(GREETING_START))) != GREETING_START:
+        raise Unreadable("unknown protocol")
+    return (yield from stream.read(size - 1))
 
 
 def server_capabilities(greeting: bytes) -> int:

@@ -78,6 +78,7 @@ class PostgreSqlParser:
 
     def __init__(self) -> None:
         self._asks_for_encryption = False
+        self._has_begun = False
         self._transactions = TransactionTracker()
         self._prepared: dict[bytes, sql.Statement] = {}
         self._portals: dict[bytes, sql.Statement] = {}
@@ -98,6 +99,8 @@ class PostgreSqlParser:
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         while True:
             first_byte = yield from stream.peek()
+            if not self._has_begun:  # It answers what is too short for a start.
+                raise Unreadable("unknown protocol")
             if self._asks_for_encryption and first_byte != b"E":  # A server that is dying may answer with an error.
                 self._asks_for_encryption = False
                 reply = yield from stream.read(1)
@@ -118,6 +121,7 @@ class PostgreSqlParser:
         while True:
             header = yield from stream.read(STARTUP_HEADER.size)
             size, code = STARTUP_HEADER.unpack(header)
+            self._has_begun = True
             if code not in (SSL_REQUEST, GSS_REQUEST):
                 break
             self._asks_for_encryption = True
@@ -126,6 +130,8 @@ class PostgreSqlParser:
         if major_version != 3 and code != CANCEL_REQUEST:
             raise Unreadable("unknown protocol")
         parameters = yield from stream.read(size - STARTUP_HEADER.size)
+        if code != CANCEL_REQUEST and b"user\0" not in parameters:  # Kafka may begin with a size and a 3 too.
+            raise Unreadable("unknown protocol")
         if b"\0replication\0database\0" in b"\0" + parameters:
             raise Unreadable("logical replication")
         stream.end_message()

@@ -22,7 +22,9 @@ from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, ap
 GREETING = b"220"
 START_CONTENT = b"354"
 ERROR_CLASSES = (b"4", b"5")
-HELLO_COMMANDS = (b"EHLO", b"HELO")
+MAIL_VERBS = (b"EHLO", b"HELO", b"LHLO", b"MAIL", b"STARTTLS")
+"""An FTP server greets with 220 too. One of these shows that it is SMTP."""
+HARMLESS_VERBS = (b"NOOP", b"RSET", b"HELP", b"VRFY", b"EXPN", b"QUIT", b"")
 
 MAX_ADDRESS_BYTES = 256
 
@@ -44,12 +46,9 @@ class SmtpParser:
         self._recipients: set[str] = set()
         self._content = bytearray()
         self._is_content_next = False
+        self._is_smtp = False
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
-        hello = yield from stream.read_line()
-        if not hello.upper().startswith(HELLO_COMMANDS):  # An FTP server greets with 220 too.
-            raise Unreadable("unknown protocol")
-        self._end_command(stream, Command())
         while True:
             yield from stream.peek()  # A client sends nothing after DATA until the reply says whether it may.
             if self._is_content_next:
@@ -83,6 +82,9 @@ class SmtpParser:
     def _read_command(self, stream: ByteStream) -> Parsing[None]:
         line = yield from stream.read_line()
         verb, *arguments = line.upper().split() or [b""]
+        self._is_smtp |= verb in MAIL_VERBS
+        if not self._is_smtp and verb not in HARMLESS_VERBS:
+            raise Unreadable("unknown protocol")
         recipient = ""
         if verb == b"MAIL":
             self._recipients.clear()

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.conformance
 def relay(listener, server, frames):
     """Forward one connection to the server, and collect its frames."""
     kind, _, address = server.partition(":")
-    decoder = Decoder(kind)
+    decoder = Decoder()
     with listener, listener.accept()[0] as client, socket.socket(socket.AF_UNIX) as upstream, suppress(OSError):
         upstream.connect("\0" + address[1:] + ("/.s.PGSQL.5432" if kind == "postgresql" else ""))
         while True:

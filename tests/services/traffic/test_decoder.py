@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 from chaosctl.services.traffic.decoder import Decoder
 from chaosctl.services.traffic.ids import FollowedIds
 from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES, Frame
+from chaosctl.services.traffic.tls import TlsFilter
 from tests.services.traffic import wire
 from tests.services.traffic.wire import Traffic, Turn, client_sends, load_recording, server_kind_of, server_sends
 
@@ -29,7 +30,7 @@ WHOLE_TURNS = 1_000_000
 
 
 def decode(kind: str, traffic: Traffic) -> list[Frame]:
-    decoder = Decoder(kind, FOLLOWED_IDS)
+    decoder = Decoder(FOLLOWED_IDS, is_redis=kind == "redis")
     frames = [frame for from_client, data in traffic for frame in decoder.feed(data, from_client=from_client)]
     assert decoder.unreadable is None
     return frames
@@ -104,7 +105,7 @@ EXPECTED_LABELS = {
 
 @pytest.mark.parametrize("name", EXPECTED_LABELS)
 def test_the_steps_of_a_client_are_labelled_in_order(name: str) -> None:
-    labels = marked_labels(decode(server_kind_of(name), load_recording(name)))
+    labels = marked_labels(decode("any", load_recording(name)))
     for step in EXPECTED_LABELS[name]:  # Other labels may come between the steps.
         assert step in labels
         labels = labels[labels.index(step) + 1 :]
@@ -119,7 +120,7 @@ class Decoded(NamedTuple):
 
 def decode_in_chunks(kind: str, traffic: Traffic, size: int) -> Decoded:
     """Feed `size` bytes at a time, and assert that the frames lie within their chunk and do not overlap."""
-    decoder = Decoder(kind, FOLLOWED_IDS)
+    decoder = Decoder(FOLLOWED_IDS, is_redis=kind == "redis")
     frames = []
     for turn, (from_client, data) in enumerate(traffic):
         for offset in range(0, len(data), size):
@@ -377,6 +378,9 @@ def test_a_short_id_counts_only_as_a_whole_word() -> None:
             "more than 20,000 unanswered requests",
             id="no-answers",
         ),
+        pytest.param("any", [client_sends(b"\0\0\0\x0a\0\x03\0\0" + bytes(6))], "unknown protocol", id="kafka"),
+        pytest.param("any", [server_sends(b"hi"), client_sends(b"x")], "unknown protocol", id="short-greeting"),
+        pytest.param("any", [client_sends(b"\0\1"), server_sends(b"x")], "unknown protocol", id="short-request"),
         pytest.param("http", [client_sends(b"PRI * HTTP/2.0\r\n")], "HTTP/2", id="http-2"),
         pytest.param("http", [server_sends(b"INFO {}\r\n")], "unknown protocol", id="nats"),
         pytest.param("http", [server_sends(b"220 ftp\r\n"), client_sends(b"USER a\r\n")], "unknown protocol", id="ftp"),
@@ -393,7 +397,7 @@ def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -
 
 
 def test_an_unknown_protocol_is_cut_by_its_turns() -> None:
-    decoder = Decoder(None, FOLLOWED_IDS)
+    decoder = Decoder(FOLLOWED_IDS)
     traffic = [
         server_sends(b"+OK mail\r\n"),
         client_sends(f"MAIL {REQUEST_ID}\r\n".encode()),
@@ -464,3 +468,21 @@ def test_a_huge_message_takes_little_memory(kind: str, head: bytes, tail: bytes,
 
     assert marked_labels(frames) == [label]
     assert peak_bytes < HUGE_BYTES / 4
+
+
+@pytest.mark.parametrize("command", [b"NOOP", b"rset", b"HELP"])
+def test_a_mail_is_read_whatever_comes_before_the_hello(command: bytes) -> None:
+    greeting, *rest = load_recording("smtp-by-hand")
+    frames = decode("any", [greeting, client_sends(command + b"\r\n"), server_sends(b"250 ok\r\n"), *rest])
+    assert marked_labels(frames) == EXPECTED_LABELS["smtp-by-hand"]
+
+
+def test_no_server_seems_to_offer_tls() -> None:
+    assert TlsFilter().apply(wire.POSTGRESQL_SSL_REQUEST, from_client=True) == (b"", b"N")
+    greeting = load_recording("mariadb-pymysql")[0].data
+    assert TlsFilter().apply(greeting.replace(b"\xfe\xf7", b"\xfe\xff"), from_client=False) == (greeting, b"")
+    for first, is_mail in ((b"220 a\r\n", True), (b"other\r\n", False)):
+        tls_filter = TlsFilter()
+        tls_filter.apply(first, from_client=False)
+        passed, _ = tls_filter.apply(b"250-a\r\n250 STARTTLS\r\n", from_client=False)
+        assert (b"STARTTLS" not in passed) == tls_filter.has_denied == is_mail

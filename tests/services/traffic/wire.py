@@ -9,7 +9,7 @@ RECORDINGS = Path(__file__).parent / "recordings"
 
 TLS_HANDSHAKE = b"\x16\x03\x01"
 
-POSTGRESQL_STARTUP = b"\0\0\0\x09\0\x03\0\0\0"
+POSTGRESQL_STARTUP = b"\0\0\0\x10\0\x03\0\0user\0a\0\0"
 POSTGRESQL_SSL_REQUEST = bytes.fromhex("0000000804d2162f")
 
 MARIADB_LOGIN_WITH_COMPRESSION = b"\x20" + bytes(31)

@@ -101,7 +101,7 @@ class PointReached(RunnerEvent):
 
 
 class UnlabelledTraffic(RunnerEvent):
-    """Traffic bypasses chaosctl, has an unknown sender, or goes to a server without `kind`. No fault can aim at it."""
+    """Traffic bypasses chaosctl, or has an unknown sender. No fault can aim at it."""
 
     dest: str
     """The receiver: a node or an address."""

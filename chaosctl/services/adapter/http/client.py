@@ -82,7 +82,7 @@ class HttpClient:
         except ValueError as error:
             raise Refused(f"{method} {url}: {error}") from error
 
-        connection = self._take_idle(origin) or self._connect(origin)
+        connection = self._take_idle(origin) or _Connection(self.open_socket(origin), self._timeout_s)
         try:
             with STOPWATCH:
                 response = self._round_trip(origin, connection, request)
@@ -130,7 +130,7 @@ class HttpClient:
                 return
         connection.close()
 
-    def _connect(self, origin: str) -> _Connection:
+    def open_socket(self, origin: str) -> socket.socket:
         """Open a connection. Raises Refused."""
         parts = urlsplit(origin)
         try:
@@ -142,10 +142,10 @@ class HttpClient:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 if tls:
                     sock = tls.wrap_socket(sock, server_hostname=self._hostname or host)
-            return _Connection(sock, self._timeout_s)
         except TRANSPORT_ERRORS as error:
             hint = " (see `ca_file` and `tls_name`)" if isinstance(error, ssl.SSLCertVerificationError) else ""
             raise Refused(f"no connection to {parts.netloc}: {error}{hint}") from error
+        return sock
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:

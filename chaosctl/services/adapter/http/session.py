@@ -9,6 +9,7 @@ If the service answers 401, the session forgets the token, and the next request 
 repeated, not even a GET: it may change something. It only follows the redirects 307 and 308.
 """
 
+import socket
 import threading
 from contextlib import closing
 from http import HTTPStatus
@@ -70,6 +71,9 @@ class HttpSession:
     def relay(self, request: RelayedRequest) -> Response:
         """Send a request of a scenario. Logins, cookies and redirects are the scenario's business."""
         return self._relay_client.send(request.method, self._origin + request.target, request.headers, request.body)
+
+    def open_socket(self) -> socket.socket:
+        return self._relay_client.open_socket(self._origin)
 
     def get_ready_url(self, values: PlaceholderValues) -> Response:
         return self._client.send("GET", self.ready_url, self._headers({}, values))
