@@ -2,6 +2,7 @@
 
 import shutil
 import sys
+from fnmatch import fnmatchcase
 from typing import Annotated
 
 import typer
@@ -13,8 +14,10 @@ from chaosctl.experiment.drawing import draw_schedule, glyphs_for
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.services.connections import unread_store_warnings
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.runner.catalogue import catalogue, pattern_of
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.text import plural
 
@@ -48,7 +51,7 @@ def validate(
 
 def _print_schedule(name: str, experiment: Experiment, *, as_json: bool) -> None:
     pattern = pattern_of(experiment)
-    notes = list(Timeouts(experiment, pattern).notes())
+    notes = [*Timeouts(experiment, pattern).notes(), *_store_warnings(experiment)]
     if as_json:
         print_json({"file": name, "valid": True, "name": experiment.name, "diagnostics": [], "notes": notes})
         return
@@ -57,6 +60,13 @@ def _print_schedule(name: str, experiment: Experiment, *, as_json: bool) -> None
     for note in notes:
         typer.echo(note)
     typer.echo(draw_schedule(experiment, width=shutil.get_terminal_size().columns, glyphs=glyphs) + "\n")
+
+
+def _store_warnings(experiment: Experiment) -> list[str]:
+    expect = experiment.expect
+    settled = [*expect.ignore, *(effect.service or "" for effect in expect.effects.values())]
+    warnings = unread_store_warnings(experiment.system, load_system) if experiment.is_application else ()
+    return [text for name, text in warnings if not any(fnmatchcase(name, each) for each in settled)]
 
 
 def _print_errors(name: str, error: BadInput, *, as_json: bool) -> None:

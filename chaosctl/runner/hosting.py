@@ -70,7 +70,7 @@ def host_on_processes(
             async with Processes(supervisor, slowdown=folder.slowdown) as runtime, trio.open_nursery() as nursery:
                 conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), queue)
                 nursery.start_soon(conductor.deployment.carry_traffic, runtime)
-                async with quoting_logs():
+                async with quoting_logs(conductor.deployment.possible_causes):
                     await _run_and_update_status(main, conductor, status)
                 nursery.cancel_scope.cancel()
 

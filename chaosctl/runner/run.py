@@ -54,7 +54,7 @@ def run_on_processes(
     status = RunStatus()
     with folder.saving_on_error(recorder, status):
         host_on_processes(partial(conduct, watch=watch), plan, folder, recorder, status, queue)
-        return _conclude(plan, folder, recorder, status)
+        return _conclude(plan, folder, recorder, status, is_instance=queue is not None)
 
 
 def run_in_simulation(plan: Plan, results_folder: Path | None, *, recorder: Recorder | None = None) -> RunResult:
@@ -90,7 +90,9 @@ async def conduct(conductor: Conductor, watch: Watcher | None = None) -> None:
         nursery.cancel_scope.cancel()
 
 
-def _conclude(plan: Plan, folder: RunFolder | None, recorder: Recorder, status: RunStatus) -> RunResult:
+def _conclude(
+    plan: Plan, folder: RunFolder | None, recorder: Recorder, status: RunStatus, *, is_instance: bool = False
+) -> RunResult:
     """Measure the recording, decide the verdict, and write both if the run has a folder."""
     if folder is not None:
         folder.write_status(status)  # First, so that the run can be checked again if a check raises an error.
@@ -101,5 +103,5 @@ def _conclude(plan: Plan, folder: RunFolder | None, recorder: Recorder, status: 
     verdict = judge(recording, plan.experiment.expect, plan.subject.check_names, metrics)
 
     if folder is not None:
-        folder.write_findings(metrics, verdict)
+        folder.write_findings(metrics, verdict, is_instance=is_instance)
     return RunResult(folder.path if folder else None, plan, recording, metrics, verdict, status.interrupted)

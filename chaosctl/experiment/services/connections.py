@@ -54,6 +54,36 @@ def has_peers(service: ServiceTable) -> bool:
     return service.replicas not in (None, 1) and (knows_peers or bool(service.kind))
 
 
+def unread_store_warnings(system: SystemTable, load_system: LoadSystem) -> Iterator[tuple[str, str]]:
+    """Yield each service that seems to keep data which trials cannot compare, with a warning. Only a run can tell."""
+    for name, service in system.services.items():
+        is_used = not (service.stub or service.leave_out or service.once)
+        if (
+            is_used
+            and any(calls(system, other, name) for other in system.services)
+            and _seems_unread(service, system, load_system)
+        ):
+            yield (
+                name,
+                (
+                    f"Warning: chaosctl cannot read data that {name} keeps. `explore` ends as unknown if a request "
+                    f'uses it. Declare an effect for it, or add "{name}" to expect.ignore.'
+                ),
+            )
+
+
+def _seems_unread(service: ServiceTable, system: SystemTable, load_system: LoadSystem) -> bool:
+    if service.kind:
+        server = load_system(service.kind)
+        return not server.is_broker and "tables" not in server.queries
+    if service.container:
+        return not (service.entry or service.operations or service.container.uses)
+    # Every service gets `system.environment`, so only its own settings show that it passes data on.
+    return not service.ready and not any(
+        match["word"] in system.services for match in placeholders(service.templates())
+    )
+
+
 def _placeholders_of(service: ServiceTable, system: SystemTable) -> Iterator[re.Match[str]]:
     return placeholders([service.templates(), system.environment])
 

@@ -262,6 +262,16 @@ def _faults_of_application(system: SystemTable, delay_s: float) -> Iterator[Unsc
     servers = [name for name, service in services.items() if service.kind and name not in spared]
     programs = [name for name in services if name not in (*servers, *spared)]
 
+    yield from _faults_between_services(system, programs, delay_s, spares_some=bool(spared))
+    yield from (_crash(f"outage-{name}", name, OUTAGE_S, rank=6) for name in servers)
+    yield from (_crash(f"crash-{name}", name, QUICK_RESTART_S, rank=2) for name in (*servers, *programs))
+    yield _crash("crash-all", [*servers, *programs] if spared else "all", QUICK_RESTART_S, rank=0)
+
+
+def _faults_between_services(
+    system: SystemTable, programs: list[str], delay_s: float, *, spares_some: bool
+) -> Iterator[UnscheduledFault]:
+    services = {name: service for name, service in system.services.items() if not service.once}
     callees = []
     for callee, service in services.items():
         callers = [name for name in programs if calls(system, name, callee)]
@@ -270,14 +280,11 @@ def _faults_of_application(system: SystemTable, delay_s: float) -> Iterator[Unsc
         callees.append(callee)
         yield from _link_faults(callers, callee, delay_s)
 
-        groups = _groups_that_separate(list(services), callers, callee) if spared else [[callee], ["rest"]]
+        groups = _groups_that_separate(list(services), callers, callee) if spares_some else [[callee], ["rest"]]
         yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, rank=5)
 
     if callees:
         yield _half_open(programs, callees)
-    yield from (_crash(f"outage-{name}", name, OUTAGE_S, rank=6) for name in servers)
-    yield from (_crash(f"crash-{name}", name, QUICK_RESTART_S, rank=2) for name in (*servers, *programs))
-    yield _crash("crash-all", [*servers, *programs] if spared else "all", QUICK_RESTART_S, rank=0)
 
 
 def _left_out_of_application(system: SystemTable, promises: Collection[str], *, is_on_packets: bool) -> dict[str, str]:

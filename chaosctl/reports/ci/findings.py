@@ -5,7 +5,7 @@ from pathlib import Path
 from xml.etree.ElementTree import Element, SubElement
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, TriedRequest
 from chaosctl.reports.ci.github import format_annotation
 from chaosctl.reports.searches import findings_text
 from chaosctl.reports.symbols import UNICODE
@@ -22,21 +22,7 @@ def test_cases(exploration: ApplicationExploration) -> Iterator[Element]:
     attributes = {} if exploration else {"message": f"{exploration.verdict}: {printable(exploration.why)}"}
     SubElement(case, tag, attributes).text = "\n".join(map(printable, [exploration.why, *exploration.gaps]))
     yield case
-
-    for request in exploration.requests:
-        case = Element("testcase", classname=f"{name}.requests", name=printable(request.name))
-        findings = [finding for finding in exploration.findings if request.name in finding.requests]
-        tried = f"{count_text(request.faults, 'fault')} and {count_text(request.races, 'race')}."
-        text = "\n".join(printable(line) for finding in findings for line in _lines(finding)) or tried
-        if findings and findings[0].verdict == "fail" and not exploration:
-            SubElement(case, "failure", message=printable(findings[0].title), type="finding").text = text
-        elif findings[0].verdict == "unknown" if findings else request.left or not request.faults + request.races:
-            missing = f"{count_text(request.left, 'trial')} did not run." if request.left else "No trial has happened."
-            why = findings[0].title if findings else missing
-            SubElement(case, "skipped", message=f"unknown: {printable(why)}")
-        else:
-            SubElement(case, "system-out").text = text
-        yield case
+    yield from (_request_case(exploration, request) for request in exploration.requests)
 
 
 def annotations(exploration: ApplicationExploration, file: str) -> list[str]:
@@ -55,6 +41,22 @@ def markdown(exploration: ApplicationExploration, folder: Path) -> str:
     lines = findings_text.render(exploration, folder, UNICODE, SUMMARY_COLUMNS).splitlines()
     title = f"### chaosctl explore: {exploration.verdict}, with {count_text(len(exploration.findings), 'finding')}"
     return "\n".join([title, "", *(f"    {line}" for line in lines), ""])
+
+
+def _request_case(exploration: ApplicationExploration, request: TriedRequest) -> Element:
+    case = Element("testcase", classname=f"{printable(exploration.experiment)}.requests", name=printable(request.name))
+    findings = [finding for finding in exploration.findings if request.name in finding.requests]
+    tried = f"{count_text(request.faults, 'fault')} and {count_text(request.races, 'race')}."
+    text = "\n".join(printable(line) for finding in findings for line in _lines(finding)) or tried
+    if findings and findings[0].verdict == "fail" and not exploration:
+        SubElement(case, "failure", message=printable(findings[0].title), type="finding").text = text
+    elif findings[0].verdict == "unknown" if findings else request.left or not request.faults + request.races:
+        missing = f"{count_text(request.left, 'trial')} did not run." if request.left else "No trial has happened."
+        why = findings[0].title if findings else missing
+        SubElement(case, "skipped", message=f"unknown: {printable(why)}")
+    else:
+        SubElement(case, "system-out").text = text
+    return case
 
 
 def _lines(finding: Finding) -> Iterator[str]:

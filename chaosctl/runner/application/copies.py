@@ -93,7 +93,7 @@ class Copies:
         for number in range(max(WARM_UP_COPIES, len(nodes))):
             node = nodes[number % len(nodes)]
             since_ns = self.clock.now_ns()
-            with closing(self._new_copy()) as copy:
+            with closing(self._new_copy(node)) as copy:
                 log = await self._serve(copy, node, is_probe=False)
                 if number == 0 and copy.exit_status == 0 and log.outage_statuses:
                     await self._learn_expected(log, node)
@@ -109,7 +109,7 @@ class Copies:
     async def _learn_expected(self, log: _CopyLog, node: str) -> None:
         """Learn which errors of a copy that passed are expected: the scenario fails with a success in their place."""
         for place, status in log.outage_statuses.items():
-            with closing(self._new_copy()) as copy:
+            with closing(self._new_copy(node)) as copy:
                 await self._serve(copy, node, is_probe=True, feigned_success=place)
                 if copy.exit_status:
                     self._expected[place] = status
@@ -159,8 +159,8 @@ class Copies:
             self._record_unsent(self._usual_requests - log.sent, node, "the scenario did not get that far")
         return has_passed
 
-    def _new_copy(self) -> Copy:
-        return Copy(self.settings.scenario or [], self.settings.folder, self.nursery)
+    def _new_copy(self, node: str) -> Copy:
+        return Copy(self.settings.scenario or [], self.settings.folder, self.nursery, partial(self.relay.tunnel, node))
 
     async def _serve(self, copy: Copy, node: str, *, is_probe: bool, feigned_success: _Place | None = None) -> _CopyLog:
         """Pass on each request at once, until the copy ends or hangs."""

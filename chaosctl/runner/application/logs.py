@@ -4,7 +4,7 @@ The answer is often a bare "500", and only the log says why: a table is missing,
 """
 
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -57,17 +57,21 @@ class FailsWithoutFault(RunError):
 
 
 @asynccontextmanager
-async def quoting_logs() -> AsyncIterator[None]:
-    """Surround a run, while its nodes still live."""
+async def quoting_logs(possible_causes: Callable[[], list[str]]) -> AsyncIterator[None]:
+    """Surround a run, while its nodes still live. Its error also gets the `possible_causes`."""
     try:
         yield
-    except* FailsWithoutFault as errors:
+    except* RunError as errors:
         error: BaseException = errors
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
-        assert isinstance(error, FailsWithoutFault), "the group has no others"
-        await trio.sleep(LOG_DELAY_S)
-        raise RunError(_with_lines(str(error), error.mark.lines() if error.mark else [])) from None
+        text = str(error)
+        if isinstance(error, FailsWithoutFault):
+            await trio.sleep(LOG_DELAY_S)
+            text = _with_lines(text, error.mark.lines() if error.mark else [])
+        elif not possible_causes():
+            raise
+        raise RunError("\n".join([text, *possible_causes()])) from None
 
 
 def _with_lines(problem: str, lines: list[str]) -> str:

@@ -5,10 +5,13 @@ message only names a file with the request, and another one to which the adapter
 """
 
 import time
+from contextlib import suppress
 from itertools import count
+from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 import msgspec
+import trio
 
 from chaosctl.analysis.history.records import Operation
 from chaosctl.runner.application.logs import LogMark
@@ -19,6 +22,7 @@ from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.services.adapter.http.messages import Response
+from chaosctl.services.servers.queries import TunnelRequest
 
 
 class Reply(NamedTuple):
@@ -50,6 +54,7 @@ class Relay:
     """Has the clients send each request, so that it is an operation of the history, and faults apply to it."""
 
     def __init__(self, workload: ApplicationWorkload, clients: Clients, members: Members, timeout_s: float) -> None:
+        self.has_tunnelled = False
         self._timeout_s = timeout_s
         self._workload = workload
         self._clients = clients
@@ -94,7 +99,38 @@ class Relay:
             file.unlink()
             response_file.unlink(missing_ok=True)
 
+    async def tunnel(self, node: str, scenario: trio.SocketStream, first_bytes: bytes) -> bool:
+        """Pass a connection on to a node, without faults, until a side closes it. Return whether the node has lasted.
+
+        Only the adapter is in the application's network, so it fetches the connection at a Unix socket.
+        """
+        self.has_tunnelled = True
+        incarnation = self._members.by_name[node].incarnation
+        # Not below TMPDIR, because the path of a socket must be short.
+        with TemporaryDirectory(dir="/tmp") as folder, trio.socket.socket(trio.socket.AF_UNIX) as listener:
+            await listener.bind(f"{folder}/socket")
+            listener.listen()
+            self._members.send_control(node, TunnelRequest(f"{folder}/socket"))
+            with trio.move_on_after(self._timeout_s) as wait:
+                accepted, _address = await listener.accept()
+        if wait.cancelled_caught:
+            return False
+        async with trio.SocketStream(accepted) as adapter, trio.open_nursery() as nursery:
+            nursery.start_soon(_pass_on, scenario, adapter, first_bytes)
+            await _pass_on(adapter, scenario, b"")
+            nursery.cancel_scope.cancel()
+        return self._members.is_listening(node) and self._members.by_name[node].incarnation == incarnation
+
 
 def is_from_scenario(invocation: Invocation) -> bool:
     """Return whether `Relay.send` has made this operation for an HTTP request of a scenario."""
     return "file" in (invocation.extra or ())
+
+
+async def _pass_on(sender: trio.SocketStream, receiver: trio.SocketStream, first_bytes: bytes) -> None:
+    with suppress(trio.BrokenResourceError):
+        await receiver.send_all(first_bytes)
+        async for data in sender:
+            await receiver.send_all(data)
+    with suppress(trio.BrokenResourceError):
+        await receiver.send_eof()

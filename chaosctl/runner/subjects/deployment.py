@@ -113,6 +113,10 @@ class Deployment:
         """Start nodes that do not depend on each other, and wait until each is ready or has failed."""
         await self.parts.members.start_all(nodes)
 
+    def possible_causes(self) -> list[str]:
+        """Return what chaosctl itself may have done to cause a run error."""
+        return []
+
     def can_go_on(self) -> bool:
         """Return whether the run continues without the nodes that failed to start."""
         return self.parts.members.is_any_up()

@@ -116,12 +116,19 @@ class OwnRequestsDeployment(ServiceDeployment):
 class TrialDeployment(OwnRequestsDeployment):
     """For a file with trials. There is no load, and each trial ends with its own waits and probes."""
 
+    def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
+        super().__init__(parts, carrier, why_no_power_cut)
+        self.traffic.denies_tls = True
+
+    def possible_causes(self) -> list[str]:
+        return self.traffic.tls_problems()
+
     async def prepare_load(self) -> None:
         """Do nothing: trials have a warm-up of their own."""
 
     def make_driver(self, schedule: Schedule, queue: TrialQueue | None) -> Driver:
         parts = self.parts
-        client = TrialClient(parts.experiment.system, self.relay, parts.members, parts.journal)
+        client = TrialClient(parts.experiment.system, self.relay, parts.members, parts.journal, self.traffic)
         watcher = ChangeWatcher(self.application, client)
         self.traffic.observers += [client.saw_message, watcher.saw_message]
         return Trials(self.application, watcher, client, schedule, self.recovery, queue)

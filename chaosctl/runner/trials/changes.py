@@ -45,6 +45,8 @@ class ChangeWatcher:
         """Why the last reading failed, if it did."""
         self.too_large: set[str] = set()
         """The tables that are not read."""
+        self.hidden: set[str] = set()
+        """Those that the login may not see."""
         self.unsettled_ids: set[str] = set()
         """The earlier requests whose work may still come."""
         self._application = application
@@ -107,6 +109,7 @@ class ChangeWatcher:
                 if not result.error:
                     reading = msgspec.json.decode(result.document, type=TablesReading)
                     self.too_large.update(reading.too_large)
+                    self.hidden.update(reading.hidden)
                     server.update(reading)
                     return
             self.error = f"the tables of {service} cannot be read: {result.error}"
@@ -174,7 +177,7 @@ class ChangeWatcher:
 
     def _calls(self, flattener: Flattener) -> Iterator[Change | None]:
         """Yield the calls that may change something, have reached a stub, and were not refused."""
-        messages = self._stub_messages
+        messages = [each for each in self._stub_messages if each.label != UNREAD_REQUEST]  # A turn is no call.
         refused = {(each.connection, each.exchange) for each in messages if each.label.startswith(AnswerKind.ERROR)}
         for call in messages:
             if (
@@ -191,8 +194,7 @@ class ChangeWatcher:
             change.cells[CALL_LABEL] = None, label
             change.is_foreign = bool(call.ids) and call.ids.isdisjoint(self._own_ids) and call.ids <= self._client.ids
             change.is_settled = change.is_foreign and call.ids.isdisjoint(self.unsettled_ids)
-            # The turns of an unknown protocol count as one call: a retry repeats some.
-            change.idempotency_key = 1 if label == UNREAD_REQUEST else call.idempotency_key
+            change.idempotency_key = call.idempotency_key
             yield change
 
 

@@ -107,7 +107,9 @@ class Playback:
         self._client = client
         self._hang_ns = hang_ns
         self._request_count = 0
-        self.copy = None if scenario.operation else Copy(workload.scenario or [], workload.folder, nursery)
+        self.copy = (
+            None if scenario.operation else Copy(workload.scenario or [], workload.folder, nursery, client.tunnel)
+        )
         self.id = self.copy.id if self.copy else str(uuid4())
         client.ids.add(self.id)
 
@@ -161,7 +163,12 @@ class Playback:
             await self.pass_on_the_rest()
         if self.copy is None or (raced and raced[0] not in self.requests):
             return True
-        return self.copy.exit_status == 0 or self.has_met_error or bool(self.copy.abandoned_request)
+        return (
+            self.copy.exit_status == 0
+            or self.has_met_error
+            or self.copy.has_lost_websocket
+            or bool(self.copy.abandoned_request)
+        )
 
     async def pass_on_the_rest(self) -> list[Request]:
         """Pass on whatever comes until the scenario ends, and return that. Raises Diverged if it hangs."""

@@ -23,6 +23,7 @@ from chaosctl.runner.trials.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKi
 from chaosctl.runner.trials.playback import Diverged, Scenario, Step
 from chaosctl.runner.trials.prediction import Transcript, learn
 from chaosctl.runner.trials.samples import AFTERMATH_NS, SAMPLE_COUNT, Observation, Sampler
+from chaosctl.runner.trials.unread_stores import UnreadStores
 from chaosctl.runner.trials.usual_messages import unreachable_writes, usual_messages
 from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_S
@@ -72,6 +73,7 @@ class WarmUpRun:
         await self._background.watch_first()
         self._kinds_of_first_run = self._kinds(self._client.messages_since(0))
         await sampler.backlog.reset()
+        unread_stores = UnreadStores(sampler, warm_up)
         for number in range(1, SAMPLE_COUNT + 1):
             self._say(f"taking samples without a fault, {number} of {SAMPLE_COUNT}")
             for scenario in sampler.scenarios:
@@ -90,6 +92,7 @@ class WarmUpRun:
         for scenario in sampler.scenarios:
             await self._find_neighbours(scenario)
         self._describe_application()
+        await unread_stores.record(self._observations)
         return warm_up
 
     # Samples.
@@ -330,6 +333,8 @@ class WarmUpRun:
             service.is_readable = name in readable
             warm_up.services[name] = service
         warm_up.links = sorted(self._client.links)
+        if self._client.relay.has_tunnelled:
+            warm_up.notes.append("What the scenario sends through a WebSocket. It was only passed on.")
         warm_up.contracts = application.contracts
         warm_up.effects = {
             name: KnownEffect(may_repeat=effect.times == "at-least-once", tables=self._sources_of(effect))

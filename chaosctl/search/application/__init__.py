@@ -88,15 +88,21 @@ def check_exploration(folder: Path, search: Search, expect: ExpectTable) -> Appl
 
 
 def save_exploration(exploration: ApplicationExploration) -> None:
-    """Write explore.json. The first run gets the same verdict, so that no other report shows a better one."""
+    """Write explore.json, and the only verdict.json of a search, with the checks of its first instance."""
     folder = Path(exploration.folder)
     write_json(folder / EXPLORATION_FILE, exploration)
     verdict, _metrics = read_results(folder)
     if verdict:
-        verdict.verdict, verdict.expected = Verdict(exploration.verdict), Verdict(exploration.expected)
-        is_expected = exploration.exit_code == ExitCode.PASSED
-        verdict = replace(verdict, as_expected=is_expected, exit_code=exploration.exit_code, why=exploration.why)
-        write_json(folder / VERDICT_FILE, replace(verdict, reasons=exploration.gaps))
+        of_search = replace(
+            verdict,
+            verdict=Verdict(exploration.verdict),
+            expected=Verdict(exploration.expected),
+            as_expected=exploration.exit_code == ExitCode.PASSED,
+            exit_code=exploration.exit_code,
+            why=exploration.why,
+            reasons=exploration.gaps,
+        )
+        write_json(folder / VERDICT_FILE, of_search)
 
 
 @contextmanager

@@ -20,15 +20,16 @@ A search may be cut short. So the requests take turns, and so do the kinds of tr
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from enum import IntEnum
 from itertools import islice, zip_longest
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from chaosctl.analysis.history.files.exploration import PlannedTrial
 from chaosctl.analysis.history.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp
 from chaosctl.experiment.model import Race
 from chaosctl.experiment.services.default_plan import BURST_RESETS, OUTAGE_S
 from chaosctl.experiment.values import duration_text
-from chaosctl.services.traffic.labels import asked_label
+from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST, asked_label
 
 RESTART_AFTER = "10ms"
 """How long a program stays down after a trial has killed it."""
@@ -90,7 +91,7 @@ class _Planner:
         self.identity = request.name.partition(" #")[0], request.status, frozenset(map(str, self.messages))
         self._firsts = [message for message in self.messages if message.nth == 1]
         self.deliveries = [message for message in self._firsts if message.is_delivery]
-        self._commits = [each for each in self._firsts if each.commits and not (each.is_answer or each.is_delivery)]
+        self._commits = [each for each in self._firsts if _is_commit(each)]
         self._commit_answers = [message for message in self._firsts if message.commits and message.is_answer]
         self.stub_calls = [each for each in self._firsts if warm_up.role_of(each.dest) == "stub" and not each.is_answer]
 
@@ -109,22 +110,25 @@ class _Planner:
         messages = [message for message in self.messages if message.commits or message.nth <= max_occurrences]
         committing = {message.exchange for message in messages if message.commits}
         for message in messages:
-            program = self._program_of(message)
-            yield self.trial("reset", message)
-            if message.commits or message.exchange not in committing:  # A crash rolls a whole transaction back.
-                yield self.crash(program, message)
-            if message.commits or not message.is_answer:
-                yield self._delay(message)
-            if message in self._commit_answers:
-                yield self.trial("half-open", message)
-                if message.callee != program and self._warm_up.role_of(message.callee) != "stub":
-                    yield self.crash(message.callee, message)
-                    yield self.crash(message.callee, message, is_outage=True)
+            yield from self._all_faults_at(message, is_in_transaction=message.exchange in committing)
             if self._can_hold(message):
                 yield from (self._race(message, race) for race in self._races_with_itself())
         for other in self.neighbours():
             for first, second in ((self, other), (other, self)):
                 yield from (first._race(each, "together", second) for each in first.messages if first._can_hold(each))
+
+    def _all_faults_at(self, message: UsualMessage, *, is_in_transaction: bool) -> Iterator[PlannedTrial]:
+        program = self._program_of(message)
+        yield self.trial("reset", message)
+        if message.commits or not is_in_transaction:  # A crash rolls a whole transaction back.
+            yield self.crash(program, message)
+        if message.commits or not message.is_answer:
+            yield self._delay(message)
+        if message in self._commit_answers:
+            yield self.trial("half-open", message)
+            if message.callee != program and self._warm_up.role_of(message.callee) != "stub":
+                yield self.crash(message.callee, message)
+                yield self.crash(message.callee, message, is_outage=True)
 
     def crash_of(self, service: str) -> PlannedTrial | None:
         """Return a crash of a service when it has just confirmed a change or got that confirmed, if it takes part.
@@ -144,22 +148,24 @@ class _Planner:
         unanswered = [commit for commit in self._commits if _call_of(commit) not in answered]
         # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
         to_client = [each for each in self._firsts if each.dest == CLIENTS and self.request.is_idempotent]
+        lost = _spread(self._commits, MAX_LOST_COMMITS)
+        return [*_in_turns([answers + unanswered, lost]), *self.deliveries, *to_client, *self._outer_calls()]
+
+    def _outer_calls(self) -> list[UsualMessage]:
+        """Return the first and the last call on each link that is no commit."""
         others = [each for each in self._firsts if not (each.commits or each.is_answer or each.caller == CLIENTS)]
         by_link = defaultdict(list)
         for message in others:
             if message.reads or message.writes or self._warm_up.role_of(message.dest) != "server":
                 by_link[message.source, message.dest].append(message)
-        ends = [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
-        lost = _spread(self._commits, MAX_LOST_COMMITS)
-        return [*_in_turns([answers + unanswered, lost]), *self.deliveries, *to_client, *ends]
+        return [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
 
     def _gap_ends(self) -> Iterator[UsualMessage]:
         """Yield each commit that follows another lasting step of its program. A crash there loses that commit."""
         has_begun = set()
         for message in self.messages:
             program = self._program_of(message)
-            is_commit = message.commits and not (message.is_answer or message.is_delivery)
-            if is_commit and message.nth <= 2 and program in has_begun:  # A loop needs only its first gap.
+            if _is_commit(message) and message.nth <= 2 and program in has_begun:  # A loop needs only its first gap.
                 yield message
             if message.is_delivery or message.commits:
                 has_begun.add(program)
@@ -203,36 +209,12 @@ class _Planner:
         A hold lets a second request overtake all that came before. A later hold covers more, but the second request may
         then wait for a lock of the first. So each write or lock counts that follows a read, a lock or another service.
         """
-        ranked: list[tuple[bool, int, UsualMessage]] = []
-        unused_reads: set[str] = set()
-        last: UsualMessage | None = None
-        written_exchanges: set[int] = set()
+        ranking = _HoldRanking(shared)
         for message in messages:
             if self._can_hold(message):
-                is_insert = message.label.startswith("INSERT")
-                follows_lock = last is not None and last.exchange == message.exchange and (last.locks or last.writes)
-                overwrites = not unused_reads.isdisjoint(message.writes)
-                is_new_step = message.exchange not in written_exchanges or (last and last.callee != message.callee)
-                if not ranked or (overwrites and not is_insert):
-                    rank = 0
-                elif overwrites or is_new_step:
-                    rank = 1
-                elif follows_lock and (message.locks or (message.writes and not is_insert)):
-                    rank = 1 if shared or message.locks else 2
-                else:
-                    rank = 2 if last and last.reads and not last.writes else 3
-                is_unrelated = bool(shared and message.writes) and shared.isdisjoint(message.writes) and bool(ranked)
-                # With nothing before it, a hold only gives one of the serial orders.
-                ranked.append((is_unrelated, rank if last else 3, message))
-                unused_reads -= set(message.writes)
-                written_exchanges.add(message.exchange)
-            unused_reads |= set(message.reads)
-            if message.is_delivery or (
-                message.caller != CLIENTS and not message.is_answer and message.label != "BEGIN"
-            ):
-                last = message
-        useful = [entry for entry in ranked if entry[1] < 3] or ranked[:1]
-        return [message for *_, message in sorted(useful, key=lambda entry: (entry[0], entry[2].nth > 2, entry[1]))]
+                ranking.add_hold(message)
+            ranking.move_past(message)
+        return ranking.likeliest_first()
 
     def _can_hold(self, message: UsualMessage) -> bool:
         is_call = not (message.is_answer or message.is_delivery) and message.caller != CLIENTS
@@ -282,6 +264,70 @@ class _Planner:
         return self.trial("delay", message, amount=duration_text(round(delay_s, 1)))
 
 
+class _Rank(IntEnum):
+    """What a second request can overtake if the first is held at a message."""
+
+    READ_OF_SAME_DATA = 0
+    EARLIER_STEP = 1
+    OTHER_DATA = 2
+    NOTHING_NEW = 3
+
+
+class _Hold(NamedTuple):
+    message: UsualMessage
+    rank: _Rank
+    is_unrelated: bool
+    """Whether it writes nothing that the second request uses."""
+
+
+class _HoldRanking:
+    """Follows the messages of a request in their order. The second request uses `shared`."""
+
+    def __init__(self, shared: set[str]) -> None:
+        self._shared = shared
+        self._holds: list[_Hold] = []
+        self._unused_reads: set[str] = set()
+        self._written_exchanges: set[int] = set()
+        self._last: UsualMessage | None = None
+
+    def add_hold(self, message: UsualMessage) -> None:
+        # With nothing before it, a hold only gives one of the serial orders.
+        rank = self._rank(message, self._last) if self._last else _Rank.NOTHING_NEW
+        is_unrelated = bool(self._holds and self._shared and message.writes) and self._shared.isdisjoint(message.writes)
+        self._holds.append(_Hold(message, rank, is_unrelated))
+        self._unused_reads -= set(message.writes)
+        self._written_exchanges.add(message.exchange)
+
+    def move_past(self, message: UsualMessage) -> None:
+        self._unused_reads |= set(message.reads)
+        if message.is_delivery or (message.caller != CLIENTS and not message.is_answer and message.label != "BEGIN"):
+            self._last = message
+
+    def likeliest_first(self) -> list[UsualMessage]:
+        useful = [hold for hold in self._holds if hold.rank < _Rank.NOTHING_NEW] or self._holds[:1]
+        useful.sort(key=lambda hold: (hold.is_unrelated, hold.message.nth > 2, hold.rank))
+        return [hold.message for hold in useful]
+
+    def _rank(self, message: UsualMessage, last: UsualMessage) -> _Rank:
+        overwrites = not self._unused_reads.isdisjoint(message.writes)
+        if not self._holds or (overwrites and _changes_rows(message)):
+            return _Rank.READ_OF_SAME_DATA
+        if overwrites or message.exchange not in self._written_exchanges or last.callee != message.callee:
+            return _Rank.EARLIER_STEP
+        if _takes_second_lock(message, last):
+            return _Rank.EARLIER_STEP if self._shared or message.locks else _Rank.OTHER_DATA
+        return _Rank.OTHER_DATA if last.reads and not last.writes else _Rank.NOTHING_NEW
+
+
+def _changes_rows(message: UsualMessage) -> bool:
+    return bool(message.writes) and not message.label.startswith("INSERT")
+
+
+def _takes_second_lock(message: UsualMessage, last: UsualMessage) -> bool:
+    holds_lock = last.exchange == message.exchange and (last.locks or bool(last.writes))
+    return holds_lock and (message.locks or _changes_rows(message))
+
+
 def _planners(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[_Planner]:
     """Leave out the reads: what a request was seen to do decides, and not only its method."""
     planners = [_Planner(warm_up, request) for request in requests]
@@ -307,19 +353,37 @@ def _once_per_link(warm_up: WarmUp, planners: list[_Planner], plan: list[Planned
             for each in planner.messages
             if {source, dest} == {each.source, each.dest}
         ]
-        calls = [(planner, each) for planner, each in on_link if each.source == source]
         if frozenset([source, dest]) not in reset:
             keys = {"from": source, "to": dest, "duration": "1s"}
             yield planners[-1].trial("reset", None, f"reset of {source} -> {dest}", **keys)
         if warm_up.role_of(dest) == "server":
-            for planner, call in islice([pair for pair in calls if pair[1].writes or pair[1].commits] or calls, 1):
-                yield planner.trial("reset", call, f"{BURST_RESETS} resets", burst=BURST_RESETS)
-        # Whoever waits for work without a timeout never notices that its connection is gone.
-        for planner, delivery in [(planner, each) for planner, each in on_link if each in planner.deliveries][-1:]:
-            yield planner.trial("half-open", delivery)
+            yield from islice(_bursts(on_link, source), 1)
+        yield from islice(_half_opens(on_link), 1)
         if warm_up.role_of(dest) == "stub":
-            for planner, answer in islice(((planner, each) for planner, each in on_link if each.is_answer), 1):
-                yield planner.trial("delay", answer, "hang", hang=True)
+            yield from islice(_hangs(on_link), 1)
+
+
+# The possible trials of one kind on a link, the best first.
+
+_LinkMessages = list[tuple[_Planner, UsualMessage]]
+
+
+def _bursts(on_link: _LinkMessages, source: str) -> Iterator[PlannedTrial]:
+    calls = [(planner, each) for planner, each in on_link if each.source == source]
+    for planner, call in [(planner, each) for planner, each in calls if each.writes or each.commits] or calls:
+        yield planner.trial("reset", call, f"{BURST_RESETS} resets", burst=BURST_RESETS)
+
+
+def _half_opens(on_link: _LinkMessages) -> Iterator[PlannedTrial]:
+    """Whoever waits for work without a timeout never notices that its connection is gone."""
+    return (planner.trial("half-open", each) for planner, each in reversed(on_link) if each in planner.deliveries)
+
+
+def _hangs(on_link: _LinkMessages) -> Iterator[PlannedTrial]:
+    """Only a closed connection shows us a timeout. In an unread protocol, such as gRPC, a call may end without that."""
+    for planner, message in on_link:
+        if message.is_answer and asked_label(message.label) not in (UNREAD_REQUEST, UNREAD_PUSH):
+            yield planner.trial("delay", message, "hang", hang=True)
 
 
 def _once_per_service(warm_up: WarmUp, planners: list[_Planner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:
@@ -337,6 +401,10 @@ def _once_per_service(warm_up: WarmUp, planners: list[_Planner], plan: list[Plan
             )
         if service.role == "server" and name in waited_at:
             yield async_first[0].crash(name, None, is_outage=True)
+
+
+def _is_commit(message: UsualMessage) -> bool:
+    return message.commits and not (message.is_answer or message.is_delivery)
 
 
 def _call_of(message: UsualMessage) -> str:

@@ -266,14 +266,7 @@ class Searcher:
     def _take_turn(self) -> bool:
         """Give work to the idle instances, and start and end instances. Return whether the search goes on."""
         self._compare_warm_ups()
-        for worker in self._active(repeats=False):
-            if not worker.is_warm and not self._has_trials():
-                worker.dismiss()
-            elif worker.is_warm and not worker.trial and self._has_trials() and (trial := self._next_trial(worker)):
-                worker.give(trial, {cause for _, done in self._results() for cause in done.known_causes})
-                self._first_trial_s = self._first_trial_s or time.monotonic()
-                busy_count = sum(bool(each.trial) for each in self._active(repeats=False))
-                self.record.workers = max(self.record.workers, busy_count)
+        self._give_trials()
         if self._has_trials() and self._needs_instance():
             self._start_if_possible(repeats=False)
         self._repeat_suspects()
@@ -284,6 +277,16 @@ class Searcher:
                 worker.dismiss()
         self._show()
         return bool(self._present())
+
+    def _give_trials(self) -> None:
+        for worker in self._active(repeats=False):
+            if not worker.is_warm and not self._has_trials():
+                worker.dismiss()
+            elif worker.is_warm and not worker.trial and self._has_trials() and (trial := self._next_trial(worker)):
+                worker.give(trial, {cause for _, done in self._results() for cause in done.known_causes})
+                self._first_trial_s = self._first_trial_s or time.monotonic()
+                busy_count = sum(bool(each.trial) for each in self._active(repeats=False))
+                self.record.workers = max(self.record.workers, busy_count)
 
     def _compare_warm_ups(self) -> None:
         """Make the plan from the warm-up of the oldest instance, and admit those that work like it."""
@@ -361,30 +364,37 @@ class Searcher:
 
     def _repeat_suspects(self) -> None:
         """Repeat one suspect of each cause on an instance that has seen no other faults."""
+        due = self._suspects_to_repeat()
+        worker = next(iter(self._active(repeats=True)), None)
+        # It waits only for instances that run. Another one may wait for its place.
+        is_searching = any(each.activity is not None for each in self._active(repeats=False))
+        if worker is None:
+            if due and not (self._failed(repeats=True) and self._present()):
+                self._start_if_possible(repeats=True)
+        elif worker.is_warm and not worker.trial and due:
+            worker.give(next(trial for trial in self.record.plan if trial.name == due[0]), set())
+        elif not (due or worker.trial or is_searching):
+            worker.dismiss()
+
+    def _suspects_to_repeat(self) -> list[str]:
         repeated, confirmed, due = self._taken(repeats=True), self.confirmed(), []
         for group in group_by_cause(self._suspects()).values():
             names = [suspect.name for suspect in group]
             if confirmed.keys().isdisjoint(names) and len(repeated.intersection(names)) < MAX_REPEATED_SUSPECTS:
                 due += [name for name in names if name not in repeated][:1]
-        worker = next(iter(self._active(repeats=True)), None)
-        # It waits only for instances that run. Another one may wait for its place.
-        is_searching = any(each.activity is not None for each in self._active(repeats=False))
-        if worker and worker.is_warm and not worker.trial and due:
-            worker.give(next(trial for trial in self.record.plan if trial.name == due[0]), set())
-        elif worker and not (due or worker.trial or is_searching):
-            worker.dismiss()
-        elif due and not worker and not (self._failed(repeats=True) and self._present()):
-            self._start_if_possible(repeats=True)
+        return due
+
+    def _may_start_beside(self, others: list[_Worker]) -> bool:
+        is_crashing = any(each.trial and each.trial.fault["kind"] == "crash" for each in others)
+        is_safe = self._runs_twice or (all(each.up for each in self._active()) and not is_crashing)
+        return self._max_workers > 1 and is_safe and (not self._capacity or self._capacity.has_room(len(others)))
 
     def _start_if_possible(self, *, repeats: bool) -> None:
         """Start an instance, unless too many have failed or it has to wait for the others."""
         if len(self._failed(repeats=repeats)) >= MAX_FAILURES:
             return
-        if others := self._present():
-            is_crashing = any(each.trial and each.trial.fault["kind"] == "crash" for each in others)
-            is_safe = self._runs_twice or (all(each.up for each in self._active()) and not is_crashing)
-            if self._max_workers <= 1 or not is_safe or (self._capacity and not self._capacity.has_room(len(others))):
-                return
+        if (others := self._present()) and not self._may_start_beside(others):
+            return
         if repeats:
             self._progress.say("Starting new servers, to repeat the suspects there.")
         worker, start = _Worker(repeats), self._cluster.start if self._cluster else LocalInstance

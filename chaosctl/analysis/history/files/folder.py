@@ -42,6 +42,8 @@ SCHEMA_VERSION = 1
 EXPERIMENT_FILE = "experiment.toml"
 RUN_FILE = "run.json"
 VERDICT_FILE = "verdict.json"
+INSTANCE_FILE = "instance.json"
+"""The checks of a run that is one instance of a search. Only the whole search has a verdict.json."""
 METRICS_FILE = "metrics.json"
 HISTORY_FILE = "history.jsonl"
 EVENTS_FILE = "events.jsonl.gz"

@@ -21,6 +21,7 @@ from chaosctl.analysis.history.files.folder import (
     FAULTS_FILE,
     FORMAT_VERSION,
     HISTORY_FILE,
+    INSTANCE_FILE,
     LOG_FILES,
     MESSAGES_FILE,
     METRICS_FILE,
@@ -137,6 +138,7 @@ def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | Non
     """Read only the verdict and the metrics of a run. Both are None if it did not finish."""
     metrics = _read_optional(safe_join(folder, METRICS_FILE), dict[str, MeasuredMetric])
     verdict = _read_optional(safe_join(folder, VERDICT_FILE), VerdictDocument)
+    verdict = verdict or _read_optional(safe_join(folder, INSTANCE_FILE), VerdictDocument)
     return verdict, None if metrics is None else RunMetrics(metrics)
 
 
