@@ -62,7 +62,8 @@ class ChangeWatcher:
         self._newest_keys: dict[str, float] = {}  # The highest number that is the key of a new row, by table.
 
     def saw_message(self, message: LabelledMessage) -> None:
-        if self._client.service_of(message.source if message.is_answer else message.dest) in self._stubs:
+        callee = self._client.service_of(message.source if message.is_answer else message.dest)
+        if callee in self._stubs and message.label != UNREAD_REQUEST:  # One call may take any number of turns.
             self._stub_messages.append(message)
 
     def flattener(self) -> Flattener:
@@ -177,7 +178,7 @@ class ChangeWatcher:
 
     def _calls(self, flattener: Flattener) -> Iterator[Change | None]:
         """Yield the calls that may change something, have reached a stub, and were not refused."""
-        messages = [each for each in self._stub_messages if each.label != UNREAD_REQUEST]  # A turn is no call.
+        messages = self._stub_messages
         refused = {(each.connection, each.exchange) for each in messages if each.label.startswith(AnswerKind.ERROR)}
         for call in messages:
             if (
