@@ -152,7 +152,7 @@ class Copies:
     async def run(self, node: str, *, is_probe: bool = False) -> bool:
         """Run a copy to its end, and return whether it has passed."""
         since_ns = self.clock.now_ns()
-        with closing(self._new_copy()) as copy:
+        with closing(self._new_copy(node)) as copy:
             log = await self._serve(copy, node, is_probe=is_probe)
             has_passed = self._tell_health(copy, log, node, since_ns)
         if not has_passed and not is_probe:
