@@ -5,7 +5,6 @@ writes before it answers, and syncs every second or every time (Redis manual, "R
 """
 
 import json
-import math
 import re
 import time
 import zlib
