@@ -15,8 +15,14 @@ from collections.abc import Iterator, Sequence
 from chaosctl.analysis.history.trials import CLIENTS, TIME, Change, KnownRequest, Moment, Sample, Trial, UsualMessage
 from chaosctl.analysis.trials.comparison import Comparison
 from chaosctl.analysis.trials.normal import Normal, Scope, is_among
+from chaosctl.experiment.suggestions import join_names
 
 HOW_TO_GO_ON = 'Declare an effect for it in [expect.effects], or add "{}" to expect.ignore.'
+
+VARYING_CALLS = (
+    "{request} calls {stub} more or less often even without a fault. That may be the bug, as when two workers take one "
+    'job. Only if each such call is meant, add "{stub}" to expect.ignore.'
+)
 
 
 class Account:
@@ -25,7 +31,7 @@ class Account:
     def __init__(self, ignore: Sequence[str]) -> None:
         self.gaps: list[str] = []
         self.notes: list[str] = []
-        """What was compared, but got no fault of its own."""
+        """What got no fault of its own."""
         self._ignore = set(ignore)
         self._names: defaultdict[str, set[str]] = defaultdict(set)
 
@@ -38,15 +44,10 @@ class Account:
     def add(self, normal: Normal, tested: Sequence[str], trials: Sequence[Trial]) -> None:
         """Account for the requests with these names, and for the trials of one instance."""
         requests = [request for request in normal.warm_up.requests if request.name in tested]
+        if reads := [each.name for each in normal.warm_up.requests if each.is_safe and each.name not in tested]:
+            self.notes.append(f"Faults in {join_names(reads)}.")
         self.gaps += unread_stores(normal, tested)
-        blind = [
-            each.name for each in requests if not (each.name in normal.warm_up.contracts or _changes(normal, each))
-        ]
-        if blind and len(blind) == len(requests):
-            self.gaps.append(
-                "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
-            )
-        self._names["Requests without a change that could be compared"].update(blind)
+        self._add_blind(normal, requests)
         self._names["Tables that are too large"].update(normal.warm_up.too_large)
         for request in requests:
             self._add_writes(normal, request)
@@ -56,6 +57,16 @@ class Account:
             if set(tested).issuperset(each.requests):
                 self._add_left_out(normal.scope(each.requests), normal.without_ignored(each.changes))
         self._add_samples(normal, tested)
+
+    def _add_blind(self, normal: Normal, requests: list[KnownRequest]) -> None:
+        blind = [
+            each.name for each in requests if not (each.name in normal.warm_up.contracts or _changes(normal, each))
+        ]
+        if blind and len(blind) == len(requests):
+            self.gaps.append(
+                "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
+            )
+        self._names["Requests without a change that could be compared"].update(blind)
 
     def _add_writes(self, normal: Normal, request: KnownRequest) -> None:
         warm_up, committed = normal.warm_up, _committed(request)
@@ -74,6 +85,8 @@ class Account:
         warm_up, advice = normal.warm_up, HOW_TO_GO_ON.format(table)
         is_too_large = any(is_among(each, [table]) for each in warm_up.too_large)
         if not is_too_large and any(is_among(each, [table]) for each in warm_up.tables):
+            if not any(is_among(each, [table]) for each in normal.scope([request.name]).tables):
+                self._names["Writes that change nothing, are undone, or only set a recent time to now"].add(table)
             return
         # A view or a partition changes a table that no statement names.
         is_alias = not is_too_large and _unnamed(normal, request)
@@ -123,15 +136,14 @@ class Account:
                 self._names["All but the effects, because there are several outcomes"].update(with_outcomes)
             elif set(tested).issuperset(names):
                 self._add_variation(names[0], normal.scope(names).comparison(race))
+                stubs = {stub for sample in normal.samples_of(names, race) for stub in normal.doubled_stubs(sample)}
+                self.gaps += [VARYING_CALLS.format(request=names[0], stub=stub) for stub in sorted(stubs)]
 
     def _add_variation(self, request: str, comparison: Comparison) -> None:
         for store, table, _verb in sorted(comparison.unsteady):
             self._names["Tables whose number of changes varies"].add(table)
             if store in ("call", "mail"):
-                self.gaps.append(
-                    f"{request} calls {table} more or less often even without a fault. That may be the bug, as when "
-                    f'two workers take one job. Only if each such call is meant, add "{table}" to expect.ignore.'
-                )
+                self.gaps.append(VARYING_CALLS.format(request=request, stub=table))
         self._names["Values that vary without a fault, such as IDs"].update(
             f"{kind[1]}.{path}"
             for kind, path in comparison.views

@@ -29,6 +29,8 @@ Name = Literal[
     "too little",
     "doubtful rows",
     "unusual count",
+    "claims work",
+    "denies work",
     "same value",
     "later wrong",
     "deadlock",
@@ -66,6 +68,7 @@ def find_anomalies(case: Case) -> Iterator[Anomaly]:
         if trial.race and len(trial.answers) == 2:
             own_work += [keeps_values_apart, hides_deadlocks, refuses_no_valid_request, has_one_winner]
             own_work += [keeps_answers_apart, answers_like_an_order]
+        own_work += [does_what_it_claims, undoes_what_it_refuses]
         groups += [[keeps_earlier_effects, spares_other_requests], own_work, [leaves_no_doubt], [has_usual_counts]]
     groups += [[serves_later_requests], [passes_scenario]]
     for group in groups:
@@ -184,6 +187,31 @@ def _is_more(surplus: list[Change], missing: list[Change], case: Case) -> bool:
         if sum(map(abs, found)) <= sum(map(abs, usual)) or sum(found) * sum(usual) < 0:
             return False
     return True
+
+
+def does_what_it_claims(case: Case) -> Anomaly | None:
+    """A request that has changed nothing gets neither another status of success, nor the answer for "done already"."""
+    if case.trial.race or case.found or not case.fits or case.fits[0].ending is not Ending.NOTHING:
+        return None
+    name, last = case.request.name, case.trial.answers[-1]
+    is_success = last.status != case.request.status and last.status[0] == case.request.status[:1] == "2"
+    # With the status of the first, as in GraphQL, that answer looks like any other error.
+    seconds = [each.answers[1] for each in case.normal.samples_of([name, name], "twice")]
+    is_done = len(case.trial.answers) > 1 and last.status != case.request.status and is_like(last, seconds)
+    return Anomaly("claims work", ["answers"]) if is_success or is_done else None
+
+
+def undoes_what_it_refuses(case: Case) -> Anomaly | None:
+    """A refusal that no sample explains tells the client that nothing has happened."""
+    if not (case.fits and case.found) or case.fits[0].ending not in (Ending.USUAL, Ending.TWICE, Ending.SERIAL):
+        return None
+    answers = case.trial.answers
+    if case.trial.race:
+        serial = case.serial_answers(0) + case.serial_answers(1)
+        is_refused = any(each.is_refusal for each in answers) and not any(each.is_refusal for each in serial)
+    else:
+        is_refused = all(each.is_refusal for each in answers) and all(case.has_failed)
+    return Anomaly("denies work", ["answers"]) if is_refused else None
 
 
 def leaves_no_doubt(case: Case) -> Anomaly | None:

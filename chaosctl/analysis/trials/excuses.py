@@ -32,7 +32,7 @@ class Excuses:
             self._empty_caches: "",
             self._allowed_duplicates: "",
             self._gaps_in_sequences: "",
-            self._second_mails: "after a fault, a mail to {} is sent twice",
+            self._second_mails: "after a fault, a mail to {} is sent again",
             self._counted_attempts: "a job in {} counts its attempts",
         }
         remarks = []

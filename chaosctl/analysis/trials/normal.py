@@ -4,7 +4,7 @@ Only a healthy application may teach that. If a sample differs after a fault, th
 begins a new *series*. A value varies only if it does so within one series.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import Answer, Change, Sample, UsualMessage, WarmUp
 from chaosctl.analysis.trials.comparison import Comparison, Kind, kind_of
-from chaosctl.analysis.trials.rows import ENTRIES
+from chaosctl.analysis.trials.rows import CALL_LABEL, ENTRIES
 
 
 class LeftOut(StrEnum):
@@ -63,9 +63,16 @@ class Normal:
         model = None
         for number, sample in enumerate(self.samples):
             is_newer = model is None or (sample.begins_series and number < sample_count)
-            if is_newer and (sample.requests, sample.race) == (list(requests), race):
+            if is_newer and (sample.requests, sample.race) == (list(requests), race) and not self.doubled_stubs(sample):
                 model = sample
         return model
+
+    def doubled_stubs(self, sample: Sample) -> set[str]:
+        """Return the stubs at which a sample repeats a call more often than another. That may be the bug itself."""
+        if not (repeats := _repeated_calls(sample)):
+            return set()
+        fewest = min(map(_repeated_calls, self.samples_of(sample.requests, sample.race)), key=Counter.total)
+        return {stub for stub, _label in repeats - fewest if not self.is_ignored(stub)}
 
     def has_failed(self, request: str, answer: Answer) -> bool:
         """Return whether an answer is not the usual one."""
@@ -127,7 +134,8 @@ class Scope:
                 series = by_order[*sample.requests, sample.race]
                 if sample.begins_series or not series:
                     series.append([])
-                series[-1].append(self.own(sample.changes))
+                if not self._normal.doubled_stubs(sample):
+                    series[-1].append(self.own(sample.changes))
             self._comparisons[race] = Comparison([each for series in by_order.values() for each in series])
         return self._comparisons[race]
 
@@ -148,9 +156,9 @@ class Scope:
     def why_left_out(self, change: Change) -> LeftOut | None:
         if change.store == "redis" and "{id}" not in change.table and self._may_be_queue(change):
             return LeftOut.QUEUE
-        # A new row with the request's ID is no heartbeat, unless the idle application writes rows with IDs too.
-        is_ours = change.has_own_id and change.verb == "new"
-        if _resembles(change, (each for each in self._warm_up.idle_changes if each.is_foreign or not is_ours)):
+        # A row with a request's ID is no heartbeat, unless the idle application writes rows with IDs too.
+        has_id = change.is_foreign or (change.has_own_id and change.verb == "new")
+        if _resembles(change, (each for each in self._warm_up.idle_changes if each.is_foreign or not has_id)):
             return LeftOut.IDLE
         if self._is_others(change):
             in_samples = (row for sample in self._samples for row in sample.changes if row.is_foreign)
@@ -223,6 +231,14 @@ class Scope:
 
     def _is_bookkeeping(self, message: UsualMessage) -> bool:
         return message.label.startswith("script") or self._warm_up.role_of(message.caller) == "worker"
+
+
+def _repeated_calls(sample: Sample) -> Counter[tuple[str, object]]:
+    calls = (each for each in sample.changes if CALL_LABEL in each.cells and not each.is_foreign)
+    counts: Counter[tuple[str, object]] = Counter(
+        (each.table, each.cells[CALL_LABEL]) for each in calls if not each.idempotency_key
+    )
+    return counts - Counter(set(counts))
 
 
 def _changes_of_others(samples: list[Sample]) -> tuple[set[Kind], list[Change]]:

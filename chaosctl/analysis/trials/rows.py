@@ -46,7 +46,8 @@ TOLERANCE_S = 300
 MIN_STEP_S = 10
 """A time that moves by less has not changed. Whether it moves at all may depend on the tick of a second."""
 
-YEAR_S = 366 * 86400
+DAY_S = 86400
+YEAR_S = 366 * DAY_S
 MAX_DEPTH = 12
 MAX_WORDS = 200
 
@@ -231,7 +232,7 @@ def _without_kept_text(old: Cell, new: Cell) -> tuple[Cell, Cell]:
 
 def _has_changed(old: Cell, new: Cell) -> bool:
     if isinstance(old, Moment) and isinstance(new, Moment):
-        is_set_to_now = old.ahead_s <= 1 and abs(new.ahead_s) < TOLERANCE_S
+        is_set_to_now = -DAY_S < old.ahead_s <= 1 and abs(new.ahead_s) < TOLERANCE_S
         return abs(new.at_s - old.at_s) >= MIN_STEP_S and not is_set_to_now
     return old != new
 

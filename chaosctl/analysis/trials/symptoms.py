@@ -32,6 +32,8 @@ SymptomKind = Literal[
     "instead",
     "differs",
     "varies more",
+    "claims work",
+    "denies work",
     "succeeds twice",
     "same answer",
     "other answer",
@@ -67,7 +69,7 @@ class _Words(NamedTuple):
 
 
 _BOTH_WON = "{sent}: both succeeded. One after the other, one is refused ({status})."
-_OTHERS = "{sent}: it changed what belongs to earlier requests. {difference}"
+_OTHERS = "{sent}: of what earlier requests had left, {difference}"
 
 _WORDS: dict[Name, _Words] = {
     "no timeout": _Words(
@@ -92,6 +94,12 @@ _WORDS: dict[Name, _Words] = {
         "varies more",
         "{sent}: {subjects} gained {count}. Without a fault, it gains {fewest} to {most}.",
         "May {subjects} gain any number?",
+    ),
+    "claims work": _Words(
+        "claims work", "{sent}: it got {statuses}, and changed nothing.", "Does the last answer tell the client so?"
+    ),
+    "denies work": _Words(
+        "denies work", "{sent}: it got {statuses}, but all its work is done.", "May a refused request take effect?"
     ),
     "same value": _Words("race", "{sent}: both got the same value. {difference}"),
     "deadlock": _Words("deadlock", "{sent}: the database found a deadlock, and a client got the error."),

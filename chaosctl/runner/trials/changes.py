@@ -181,22 +181,21 @@ class ChangeWatcher:
         messages = self._stub_messages
         refused = {(each.connection, each.exchange) for each in messages if each.label.startswith(AnswerKind.ERROR)}
         for call in messages:
-            if (
-                call.is_answer
-                or not (call.commits and call.is_delivered)
-                or (call.connection, call.exchange) in refused
-            ):
-                continue
-            _, stub, label = self._client.kind_of(call)
-            text = call.body.decode(errors="replace")
-            body = text if text.startswith(("{", "[")) else dict(parse_qsl(text)) or text
-            change = flattener.change("mail" if label == SMTP_MESSAGE else "call", stub, None, {"body": body})
-            assert change, "a new row is a change"
-            change.cells[CALL_LABEL] = None, label
-            change.is_foreign = bool(call.ids) and call.ids.isdisjoint(self._own_ids) and call.ids <= self._client.ids
-            change.is_settled = change.is_foreign and call.ids.isdisjoint(self.unsettled_ids)
-            change.idempotency_key = call.idempotency_key
-            yield change
+            is_served = call.is_delivered and (call.connection, call.exchange) not in refused
+            if call.commits and is_served and not call.is_answer:
+                yield self._call(call, flattener)
+
+    def _call(self, call: LabelledMessage, flattener: Flattener) -> Change:
+        _, stub, label = self._client.kind_of(call)
+        text = call.body.decode(errors="replace")
+        body = text if text.startswith(("{", "[")) else dict(parse_qsl(text)) or text
+        change = flattener.change("mail" if label == SMTP_MESSAGE else "call", stub, None, {"body": body})
+        assert change, "a new row is a change"
+        change.cells[CALL_LABEL] = None, label
+        change.is_foreign = bool(call.ids) and call.ids.isdisjoint(self._own_ids) and call.ids <= self._client.ids
+        change.is_settled = change.is_foreign and call.ids.isdisjoint(self.unsettled_ids)
+        change.idempotency_key = call.idempotency_key
+        return change
 
 
 def _as_reference(cell: Cell) -> Cell:

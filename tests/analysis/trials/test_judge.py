@@ -227,6 +227,15 @@ FAULTS = {
         "lost: orders",
     ),
     "the usual 401 with nothing": (LOGIN.fault([], UNAUTHORIZED), "lost: users"),
+    "an unusual 401 with all": (SHOP.fault([PAYMENT, PAID], UNAUTHORIZED), "denies work?: answers"),
+    "an unusual 202 with nothing": (
+        app([PAID], request={"status": "200"}).fault([], Answer(status="202")),
+        "claims work?: answers",
+    ),
+    "done already, with nothing": (
+        app([PAID]).twice([PAID], OK, CONFLICT).fault([], ERROR, CONFLICT),
+        "claims work?: answers",
+    ),
     "an unusual 401 with nothing": (SHOP.fault([], UNAUTHORIZED), "pass"),
     "work that may still come": (SHOP.fault([PAID], pending="1 in jobs"), "lost?: payments"),
     "doubled work does not heal": (SHOP.fault([PAYMENT, PAYMENT, PAID], pending="1 in jobs"), "doubled: payments"),
@@ -313,6 +322,7 @@ RACES = {
     ),
     "both failed logins count": (LOGIN.race([changed("users", failures=(0, 2))], *[UNAUTHORIZED] * 2), "pass"),
     "one failed login counts": (LOGIN.race([changed("users", failures=(0, 1))], *[UNAUTHORIZED] * 2), "race: users"),
+    "one is refused, and both are done": (REPEATABLE.race([PAYMENT] * 2, OK, CONFLICT), "denies work?: answers"),
     "a valid request is refused": (REPEATABLE.race([PAYMENT], UNAUTHORIZED, OK), "refused: answers"),
     "both are refused for good": (GUARDED.race([], UNAUTHORIZED, UNAUTHORIZED), "refused: answers"),
     "the loser gets another refusal": (GUARDED.race([PAYMENT, PAID], UNAUTHORIZED, OK), "pass"),
@@ -399,7 +409,7 @@ OTHERS = {
         "harms others: payments",
     ),
     "earlier rows go all the time": (
-        app([PAYMENT], idle_changes=[gone("payments", a=1)]).fault(
+        app([PAYMENT], idle_changes=[gone("payments", owner=EARLIER_ID)]).fault(
             [PAYMENT, gone("payments", owner=EARLIER_ID)], fault=CRASH
         ),
         "pass",
@@ -782,7 +792,7 @@ def test_odd_record_neither_raises_nor_passes(run):
 def test_a_bug_that_shows_by_chance_in_a_sample_of_two_requests_blinds_no_other_trial():
     noisy = app([mail(to="a")]).twice(lambda number: [mail(to="a")] * (3 if number == 0 else 2))
     assert noisy.fault([mail(to="a")] * 2, fault=DELAY).verdict() == "doubled: smtp"
-    assert noisy.fault([mail(to="a")] * 3, ERROR, OK, fault=DELAY).verdict() == "pass"
+    assert noisy.fault([mail(to="a")] * 3, ERROR, OK, fault=DELAY).verdict() == "doubled: smtp"
 
 
 def test_a_random_key_without_a_digit_is_compared_like_those_of_the_samples():

@@ -6,6 +6,7 @@ from chaosctl.analysis.history.trials import Trial
 from chaosctl.analysis.trials.accounting import unread_stores
 from chaosctl.analysis.trials.causes import Suspect, accept_line, suspect_of
 from chaosctl.analysis.trials.judge import Judge, judge_trials
+from chaosctl.analysis.trials.symptoms import DEADLINE_ADVICE
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
 
@@ -33,13 +34,14 @@ def _report(suspects: list[Suspect]) -> CheckResult:
     suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
     symptom = suspect.symptom
     others = [each.sentence.format(symptom.reference) for each in symptom.differences[1:]]
-    evidence = map(Evidence, [*symptom.details, *others])
+    evidence = map(Evidence, [each for each in (*symptom.details, *others) if each != DEADLINE_ADVICE])
     if symptom.is_question:
-        answer = Evidence(f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}")
-        return untested(f"{symptom.title} {symptom.doubt}", *evidence, answer)
+        answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
+        return untested(f"{symptom.title} {symptom.doubt} {answer}", *evidence)
     if symptom.doubt:
         return as_suspected(untested(symptom.title, *evidence), symptom.doubt)
-    return violated(symptom.title, *evidence, trials=len({each.name for each in suspects}))
+    why = f"{symptom.title} {DEADLINE_ADVICE}" if DEADLINE_ADVICE in symptom.details else symptom.title
+    return violated(why, *evidence, trials=len({each.name for each in suspects}))
 
 
 def _judge_coverage(judge: Judge, trials: list[Trial]) -> CheckResult:
