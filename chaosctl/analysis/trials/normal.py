@@ -156,9 +156,7 @@ class Scope:
     def why_left_out(self, change: Change) -> LeftOut | None:
         if change.store == "redis" and "{id}" not in change.table and self._may_be_queue(change):
             return LeftOut.QUEUE
-        # A row with a request's ID is no heartbeat, unless the idle application writes rows with IDs too.
-        has_id = change.is_foreign or (change.has_own_id and change.verb == "new")
-        if _resembles(change, (each for each in self._warm_up.idle_changes if each.is_foreign or not has_id)):
+        if self._is_idle(change):
             return LeftOut.IDLE
         if self._is_others(change):
             in_samples = (row for sample in self._samples for row in sample.changes if row.is_foreign)
@@ -168,6 +166,11 @@ class Scope:
 
     def _considered(self, changes: Iterable[Change]) -> list[Change]:
         return [each for each in self._normal.without_ignored(changes) if not self.why_left_out(each)]
+
+    def _is_idle(self, change: Change) -> bool:
+        """A row with a request's ID is no heartbeat, unless the idle application writes rows with IDs too."""
+        has_id = change.is_foreign or (change.has_own_id and change.verb == "new")
+        return _resembles(change, (each for each in self._warm_up.idle_changes if each.is_foreign or not has_id))
 
     def _is_others(self, change: Change) -> bool:
         return change.is_foreign and kind_of(change) not in self._shared
