@@ -121,18 +121,20 @@ def keeps_earlier_effects(case: Case) -> Anomaly | None:
 
 
 def spares_other_requests(case: Case) -> Anomaly | None:
-    """Rows of earlier requests change only as they do without a fault. Where a program polls, a timer may be due."""
+    """Rows of earlier requests change only as they do without a fault."""
     rows = case.scope.of_others(case.trial.changes)
-    polled = case.normal.warm_up.polled
-    is_crash = case.trial.fault.get("kind") == "crash"
-    for_certain = [
-        row
-        for row in rows
-        if not row.expires and (not is_among(row.table, polled) or (is_crash and row.verb == "gone"))
-    ]
-    if for_certain:
+    if not all(_may_be_upkeep(row, case) for row in rows):
         return Anomaly("others harmed", rows=Mismatch(rows, []))
     return Anomaly("others changed", rows=Mismatch(rows, [])) if rows else None
+
+
+def _may_be_upkeep(row: Change, case: Case) -> bool:
+    """A timer may be due where a program polls, and a program that starts may bring old rows up to date."""
+    warm_up = case.normal.warm_up
+    is_crash = case.trial.fault.get("kind") == "crash"
+    if is_crash and row.verb == "changed" and warm_up.role_of(str(case.trial.fault.get("target"))) != "server":
+        return True
+    return row.expires or (is_among(row.table, warm_up.polled) and not (is_crash and row.verb == "gone"))
 
 
 # The request's own work.

@@ -81,7 +81,7 @@ _WORDS: dict[Name, _Words] = {
     "scenario fails": _Words("scenario fails", "The scenario fails: {assertion}"),
     "effects wiped": _Words("harms others", "Earlier requests lost their effects: {count} had them before this fault."),
     "others harmed": _Words("harms others", _OTHERS),
-    "others changed": _Words("touches others", _OTHERS, "May that happen to {subjects} at any time, as by a timer?"),
+    "others changed": _Words("touches others", _OTHERS, "Is that upkeep of {subjects}, by a timer or at a start?"),
     "effect repeated": _Words("doubled", '"{repeated}" happened {times}.'),
     "no effect": _Words("lost", "An acknowledged {trace.operation} had no effect."),
     "effect missing": _Words("lost", "{present} happened without {absent}."),

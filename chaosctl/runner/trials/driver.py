@@ -303,10 +303,14 @@ class Trials:
             known_causes.add(STUCK)
 
     def _note_unsettled_work(self, trial: Trial, new_ids: set[str]) -> None:
-        """Let the requests of a trial and its probes change their rows later, if their work may not be over."""
+        """Let the requests of a trial and its probes change their rows later, if their work may not be over.
+
+        So may those of a trial that went wrong: Gitea, for one, repairs wrong counts at its next start.
+        """
         warm_up = self._judge.warm_up
         has_background = warm_up.polls or any(request.is_async for request in warm_up.requests)
-        is_troubled = trial.pending or trial.outage or trial.missed or trial.fault.get("hang")
+        is_unjudged = trial.missed or not trial.fault.keys().isdisjoint(["hang", "burst"])
+        is_troubled = trial.pending or is_unjudged or self._judge.judge(trial).symptom
         is_unanswered = any(answer.is_error and not answer.status.isdigit() for answer in trial.answers)
         if is_troubled or is_unanswered or (has_background and trial.has_broken_something):
             self.watcher.unsettled_ids |= new_ids

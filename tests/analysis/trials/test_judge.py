@@ -378,6 +378,7 @@ OTHERS = {
         "harms others: payments",
     ),
     "its row changes": (SHOP.fault([PAYMENT, PAID, shared(1)]), "harms others: products"),
+    "that may be a repair at a start": (app([PAID]).fault([PAID, shared(1)], fault=CRASH), "touches others?: products"),
     "that may be a timer": (app([PAID], polled=["products"]).fault([PAID, shared(1)]), "touches others?: products"),
     "a heartbeat excuses no other column": (
         app([PAID], idle_changes=[HEARTBEAT]).fault([PAID, changed("workers", credit=(1, 2))]),
