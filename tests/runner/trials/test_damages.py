@@ -5,7 +5,9 @@ is undone for the next. Only a cell that truly varies may pass, and only if "Not
 The known exceptions are counted apart, as blind spots.
 """
 
+import os
 import random
+import sys
 from collections import defaultdict
 from contextlib import closing
 from pathlib import Path
@@ -85,6 +87,7 @@ def try_damages(kind, tunnel, injection, endings):
 @pytest.mark.parametrize("kind", ["postgresql", "redis", pytest.param("mariadb", marks=pytest.mark.conformance)])
 def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kind, monkeypatch):
     require(kind)
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)  # Its `python3` has the drivers.
     endings, send = defaultdict(list), Injection.run
 
     async def send_and_damage(injection, fault):
