@@ -98,10 +98,11 @@ class Account:
 
     def _add_changes(self, normal: Normal, request: KnownRequest) -> None:
         stores = {"table" if message.is_sql else "redis" for message in _committed(request) if message.commits}
-        for change in _unnamed(normal, request):
+        unnamed = _unnamed(normal, request)
+        for change in unnamed:
             if change.store not in stores:
                 self.gaps.append(f"{request.name} changes {change.table} without a commit at which a fault could aim.")
-        if tables := sorted({change.table for change in _unnamed(normal, request) if change.store in stores}):
+        if tables := sorted({change.table for change in unnamed if change.store in stores}):
             self.notes.append(
                 f"Faults at the writes of {request.name} to {', '.join(tables)}: no usual message names them. "
                 "A trigger, a procedure or a poll may do that."

@@ -20,7 +20,7 @@ from chaosctl.runner.workloads.clients import BACKOFF_NS
 
 def needs_probes(trial: Trial, judge: Judge) -> bool:
     """Return whether a trial may have left a program stuck, and has not shown the opposite."""
-    if trial.fault["kind"] == "delay" and not trial.fault.get("hang"):
+    if not trial.has_broken_something:
         return any(answer.is_error for answer in trial.answers)
     services = judge.warm_up.services
     apis = [service for service in services.values() if service.role == "api"]

@@ -29,7 +29,7 @@ class Replicas:
             for name, replicas in client.system.replicas().items()
             if len(replicas) > 1 and self.sampler.judge.warm_up.role_of(name) in ("api", "worker")
             for node in replicas
-            if self._may_be_hit(node, trial.fault)
+            if self._may_be_hit(node, trial)
         ]
 
         def is_any_silent() -> bool:
@@ -39,12 +39,12 @@ class Replicas:
         await client.clock.wait_while(is_any_silent, timeout_ns=left_ns)
         return not is_any_silent()
 
-    def _may_be_hit(self, node: str, fault: Mapping[str, object]) -> bool:
-        client = self.sampler.client
+    def _may_be_hit(self, node: str, trial: Trial) -> bool:
+        client, fault = self.sampler.client, trial.fault
         service = client.service_of(node)
         if target := fault.get("target"):  # Its own replicas are new, or were not hit.
             return (service, target) in client.links
-        if fault["kind"] == "delay" and not fault.get("hang"):  # Nothing broke, but a look at polls is cheap.
+        if not trial.has_broken_something:  # A look at the polls is cheap anyway.
             return self._polls_for_jobs(service, self.polls.get(node, set()))
         hit = (message for message in client.messages_since(0) if message.faults)
         return "when" not in fault or any(node in (message.source, message.dest) for message in hit)

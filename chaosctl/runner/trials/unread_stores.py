@@ -17,6 +17,7 @@ from pathlib import PurePath
 import trio
 
 from chaosctl.analysis.history.trials import KnownRequest, WarmUp
+from chaosctl.analysis.trials.normal import bare_name
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.trials.client import MessageKind
 from chaosctl.runner.trials.playback import Diverged, Step
@@ -98,7 +99,7 @@ class UnreadStores:
     def _hidden_tables(self, request: KnownRequest) -> list[str]:
         calls_function = any(name.endswith("()") for name in request.writes)  # It may write to any table.
         hidden = sorted(self._sampler.watcher.hidden)
-        return [name for name in hidden if calls_function or name.rpartition(".")[2].lower() in request.writes]
+        return [name for name in hidden if calls_function or bare_name(name) in request.writes]
 
     # SQLite.
 
