@@ -69,7 +69,7 @@ class _Words(NamedTuple):
 
 
 _BOTH_WON = "{sent}: both succeeded. One after the other, one is refused ({status})."
-_OTHERS = "{sent}: of what earlier requests had left, {difference}"
+_OTHERS = "{sent}: the data of earlier requests changed. There, {difference}"
 
 _WORDS: dict[Name, _Words] = {
     "no timeout": _Words(
@@ -81,7 +81,9 @@ _WORDS: dict[Name, _Words] = {
     "scenario fails": _Words("scenario fails", "The scenario fails: {assertion}"),
     "effects wiped": _Words("harms others", "Earlier requests lost their effects: {count} had them before this fault."),
     "others harmed": _Words("harms others", _OTHERS),
-    "others changed": _Words("touches others", _OTHERS, "Is that upkeep of {subjects}, by a timer or at a start?"),
+    "others changed": _Words(
+        "touches others", _OTHERS, "Is a timer or a restart meant to change {subjects} like that?"
+    ),
     "effect repeated": _Words("doubled", '"{repeated}" happened {times}.'),
     "no effect": _Words("lost", "An acknowledged {trace.operation} had no effect."),
     "effect missing": _Words("lost", "{present} happened without {absent}."),
@@ -93,10 +95,12 @@ _WORDS: dict[Name, _Words] = {
     "unusual count": _Words(
         "varies more",
         "{sent}: {subjects} gained {count}. Without a fault, it gains {fewest} to {most}.",
-        "May {subjects} gain any number?",
+        "May that number vary so much?",
     ),
     "claims work": _Words(
-        "claims work", "{sent}: it got {statuses}, and changed nothing.", "Does the last answer tell the client so?"
+        "claims work",
+        "{sent}: it got {statuses}, and changed nothing.",
+        "Does the last answer tell the client that the request failed?",
     ),
     "denies work": _Words(
         "denies work", "{sent}: it got {statuses}, but all its work is done.", "May a refused request take effect?"
@@ -106,10 +110,12 @@ _WORDS: dict[Name, _Words] = {
     "refused": _Words("refused", "{sent}: the answers were {statuses}. One after the other, they are {serial}."),
     "both won": _Words("race", _BOTH_WON),
     "both won alike": _Words(
-        "succeeds twice", _BOTH_WON, "The data is right. May it succeed twice, as a logout may and a token may not?"
+        "succeeds twice", _BOTH_WON, "The data is right. Is a second success harmless, as for a logout?"
     ),
     "same answer": _Words(
-        "same answer", "{sent}: both got the same answer, as never without a race.", "May two users get the same?"
+        "same answer",
+        "{sent}: both got the same answer. Without a race, each gets its own.",
+        "May two users get the same answer?",
     ),
     "unusual answer": _Words(
         "other answer",
