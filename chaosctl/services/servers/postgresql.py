@@ -64,6 +64,7 @@ COMMON_SETTINGS = {
 SERVICE_SETTINGS = {
     "unix_socket_directories": "",
     "max_connections": "300",
+    "max_prepared_transactions": "100",  # The default of 0 disables PREPARE TRANSACTION.
     "wal_keep_size": "1GB",
     "wal_receiver_timeout": "2s",
     "wal_retrieve_retry_interval": "200ms",
