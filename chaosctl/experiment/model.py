@@ -666,6 +666,9 @@ POWER_CUT = "lose-unsynced"
 Race = Literal["twice", "two-users", "together"]
 """Which second request a trial sends while it holds the first."""
 
+Until = Literal["timeout", "compensation"]
+"""What a trial waits for while it holds a message (`runner/trials/holds.py`)."""
+
 
 class Match(Table):
     """Which messages a fault affects."""

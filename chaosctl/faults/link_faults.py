@@ -13,7 +13,7 @@ from typing import Any, Literal, Self
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from chaosctl.experiment.latency import ConstantSampler, sampler
-from chaosctl.experiment.model import Latency, Match, Race, When
+from chaosctl.experiment.model import Latency, Match, Race, Until, When
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share
 from chaosctl.faults.control import Control
@@ -86,7 +86,7 @@ class LinkFault(Fault):
         return ("node", "service")
 
     def ends_at(self) -> When | None:
-        return self.until
+        return self.until if isinstance(self.until, When) else None
 
     def selects_only_its_trigger(self) -> bool:
         """Return whether the fault affects only the message that fires its trigger.
@@ -97,7 +97,7 @@ class LinkFault(Fault):
         if not self.can_hit_one_message or self.when is None or not self.when.message:
             return False
         selectors = (self.target, self.source, self.dest, self.message, self.match)
-        timing = (self.duration, self.until, self.every)
+        timing = (self.duration, self.ends_at(), self.every)
         return all(value is None for value in (*selectors, *timing))
 
     def aim(self, occurrence: Occurrence, control: Control) -> str | None:
@@ -140,7 +140,7 @@ class LinkFault(Fault):
 
     def details(self) -> dict[str, Any]:
         """Return the fault's own keys as the experiment wrote them, for faults.jsonl."""
-        common_keys = {*Fault.model_fields, "until"}
+        common_keys = {*Fault.model_fields, "until"} if self.ends_at() else Fault.model_fields
         return {key: value for key, value in as_written(self).items() if key not in common_keys}
 
     def _aim_at_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
@@ -209,8 +209,8 @@ class Delay(LinkFault):
     (`twice`), the same one of another copy of the scenario (`two-users`), or another one (`together`)."""
     other_request: str | None = Field(None, alias="with")
     """For `race = "together"`: a request up to two before or after it. Default: one sent at the same time."""
-    hang: bool = False
-    """In a trial: holds an answer until its caller gives up. If that takes longer than `recovery_timeout`, it fails."""
+    until: When | Until | None = None  # type: ignore[assignment]  # Only a delay can wait for these.
+    """Ends at a message, event or point. In a trial, a word holds the message until that has happened."""
 
     @model_validator(mode="after")
     def _check_amount(self) -> Self:
@@ -218,8 +218,10 @@ class Delay(LinkFault):
             raise ValueError("a delay has an `amount` or a `latency`, not both.")
         if self.other_request is not None and self.race != "together":
             raise ValueError('`with` needs race = "together".')
-        if self.amount is None and self.latency is None and self.until is None and not (self.race or self.hang):
+        if self.amount is None and self.latency is None and self.until is None and not self.race:
             raise ValueError('needs `amount`, such as "100ms". Or use `latency` or `until`.')
+        if isinstance(self.until, str) and self.race:
+            raise ValueError(f'until = "{self.until}" cannot have `race`.')
         return self
 
     def impose(self, effect: Effect) -> None:
@@ -227,7 +229,7 @@ class Delay(LinkFault):
             effect.delay = self.amount.draw
         elif self.latency is not None:
             effect.delay = sampler(self.latency)
-        elif self.race or self.hang:
+        elif self.race or isinstance(self.until, str):
             effect.delay = ConstantSampler(RACE_DELAY_S)
         else:
             effect.held = True

@@ -49,6 +49,6 @@ def test_an_error_points_to_the_trial_file(right, wrong, line_and_message):
         load(TRIAL.replace(right, wrong), catalogue())
 
 
-@pytest.mark.parametrize("keys", ["hang = true", 'race = "together"\nwith = "order"', 'race = "twice"'])
+@pytest.mark.parametrize("keys", ['until = "timeout"', 'race = "together"\nwith = "order"', 'race = "twice"'])
 def test_a_delay_that_holds_a_message_needs_no_amount(keys):
     assert load(TRIAL.replace('"reset"', '"delay"') + keys, catalogue()).trials

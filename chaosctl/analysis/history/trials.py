@@ -293,6 +293,10 @@ class Trial(Record, kw_only=True):
     has_deadlock: bool = False
     hung_s: float = 0.0
     """How long a program waited for a stub, if it never gave up."""
+    held_s: float = 0.0
+    """How long a fault with `until` held its message."""
+    not_outlasted: str = ""
+    """Why that hold ended before what it waited for, with the length of the timer."""
     scenario_output: list[str] | None = None
     """Its last lines, if the scenario went on and failed, although it passes without the fault."""
     has_scenario_timed_out: bool = False
@@ -303,9 +307,15 @@ class Trial(Record, kw_only=True):
     """The IDs of all its messages, and of those of the second request of a race."""
 
     @property
+    def until(self) -> str:
+        """What its message is held for, or ""."""
+        until = self.fault.get("until")
+        return until if isinstance(until, str) else ""
+
+    @property
     def has_broken_something(self) -> bool:
         """False if a message was only held or delayed, which justifies no retry."""
-        return self.fault.get("kind", "delay") != "delay" or bool(self.fault.get("hang"))
+        return self.fault.get("kind", "delay") != "delay" or bool(self.until and not self.race)
 
 
 class WarmedUp(RunnerEvent):

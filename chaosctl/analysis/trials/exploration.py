@@ -19,6 +19,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.trials import KnownRequest, WarmUp
 from chaosctl.analysis.trials.accounting import Account
 from chaosctl.analysis.trials.findings import findings_of
+from chaosctl.analysis.trials.holds import not_outlasted
 from chaosctl.analysis.trials.judge import Judgement, judge_trials
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
@@ -53,6 +54,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
             checks += _other_checks(runs[number], own)
     gaps = list(dict.fromkeys([*gaps, *account.gaps]))
     notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused)]
+    notes += filter(None, (not_outlasted(each.trial) for each in judgements))
     tried = sum(not each.trial.missed for each in judgements)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
     exit_code = exit_code_for(Verdict(verdict), Verdict(expect.verdict))

@@ -226,13 +226,13 @@ def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 
 def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     """Check `request`, which only a trial has (trial_file.py)."""
+    holds = [key for key in ("race", "until") if isinstance(getattr(fault, key, None), str)]
     if not scope.experiment.trials:
-        for key in ("request", "race", "hang"):
+        for key in ("request", *holds):
             if getattr(fault, key, None):
                 scope.diagnostics.add((*path, key), 'needs a file with application = "FILE".', at_key=True)
         return
 
-    holds = [key for key in ("race", "hang") if getattr(fault, key, None)]
     has_schedule = fault.at or fault.every or fault.after
     if not fault.request or not (fault.when or fault.length()) or has_schedule:
         problem = "a trial needs `request`, and `when` or `duration`. It cannot have `at`, `every` or `after`."

@@ -90,7 +90,7 @@ class ServicesScope(Scope):
         if self.experiment.system.compose and getattr(fault, "disk", "keep") != "keep":
             self.diagnostics.add((*path, "disk"), "does not apply to a container, which keeps its files in a crash.")
         has_amount = any(getattr(fault, key, None) is not None for key in ("amount", "latency", "race"))
-        has_amount |= bool(getattr(fault, "hang", False))
+        has_amount |= isinstance(getattr(fault, "until", None), str)
         if fault.kind == "delay" and not has_amount and not self.diagnostics.has_error_at(*path):
             self.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
         self._check_affected_traffic(fault, path)

@@ -88,7 +88,7 @@ def _arrow(hop: Hop) -> Arrow:
 def _remark(hop: Hop) -> str:
     if hop.fault is None:
         return "again" if hop.is_repeated else ""
-    if "race" in hop.fault.details or "hang" in hop.fault.details:
+    if "race" in hop.fault.details or "until" in hop.fault.details:
         return "held"
     kind = hop.fault.kind
     if kind == "status":

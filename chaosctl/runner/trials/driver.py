@@ -309,7 +309,7 @@ class Trials:
         """
         warm_up = self._judge.warm_up
         has_background = warm_up.polls or any(request.is_async for request in warm_up.requests)
-        is_unjudged = trial.missed or not trial.fault.keys().isdisjoint(["hang", "burst"])
+        is_unjudged = trial.missed or trial.until or "burst" in trial.fault
         is_troubled = trial.pending or is_unjudged or self._judge.judge(trial).symptom
         is_unanswered = any(answer.is_error and not answer.status.isdigit() for answer in trial.answers)
         if is_troubled or is_unanswered or (has_background and trial.has_broken_something):

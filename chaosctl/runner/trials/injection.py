@@ -16,9 +16,10 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.application.scenario import Request
+from chaosctl.runner.trials.holds import Hold
 from chaosctl.runner.trials.samples import Sampler, WaitingCopies
 from chaosctl.runner.workloads.clients import BACKOFF_NS
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_MS
 
 MAX_RETRIES = 4
 
@@ -57,6 +58,8 @@ class Injection:
         trial.sample_count = len(self._sampler.judge.samples)
         trial.key = self._requests[0].key
         self._planned = self._schedule.add(fault)
+        self._hold = Hold(trial, self.steps[0], self._sampler, self.since_ns)
+        self._planned.hold = self._hold.is_released.wait if trial.race or trial.until else None
         if trial.race:
             await self._race()
         else:
@@ -95,14 +98,11 @@ class Injection:
     async def _send_into_fault(self, request: Request) -> None:
         """Send a request, and again after an unusual answer."""
         sampler, step = self._sampler, self.steps[0]
-        is_released = trio.Event()
-        self._planned.hold = is_released.wait if self.trial.fault.get("hang") else None
-        self.replies.append(await self._client.send(request))
-        await self._wait_for_trigger()
-        if self._planned.hold:
-            await self._wait_for_timeout()
-            is_released.set()
-            self._schedule.end_hold(self._planned)
+        if self.trial.until:
+            await self._send_into_hold(request)
+        else:
+            self.replies.append(await self._client.send(request))
+            await self._wait_for_trigger()
         burst_size = self._planned.fault.extra_requests()
         for _ in range(burst_size):
             if self._planned.active_count:
@@ -135,14 +135,21 @@ class Injection:
         is_done = (after and not symptom) or not judge.has_failed(step.name, self.trial.answers[-1])
         self.may_retry = not (is_done or would_repeat_effect)
 
-    async def _wait_for_timeout(self) -> None:
-        """Wait until the program gives up on the answer that is held. Note it if that does not happen."""
-        for held in (message for message in self._client.messages_since(self.since_ns) if message.hold):
-            # The margin lets a timeout pass that is exactly as long as `recovery_timeout`.
-            timeout_ns = self._sampler.application.timeout_ns
-            left_ns = held.time_ns + timeout_ns + NS_PER_S - self._clock.now_ns()
-            await self._clock.wait_while(lambda held=held: not held.is_abandoned, timeout_ns=left_ns)  # type: ignore[misc]
-            self.trial.hung_s = 0 if held.is_abandoned else timeout_ns / NS_PER_S
+    async def _send_into_hold(self, request: Request) -> None:
+        async def send() -> None:
+            self.replies.append(await self._client.send(request))
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(send)
+            await self._clock.wait_while(lambda: not (self.replies or self._has_begun))
+            await self._wait_for_trigger()
+            await self._hold.wait()
+            self._release()
+            await self._hold.wait_for_answers()
+
+    def _release(self) -> None:
+        self._hold.release()
+        self._schedule.end_hold(self._planned)
 
     async def _wait_for_trigger(self) -> None:
         """Wait until the fault has begun or the work of the request is over. The trigger no longer waits then."""
@@ -163,8 +170,6 @@ class Injection:
     async def _race(self) -> None:
         """Hold a message of the first request while the second runs."""
         replies: dict[int, Reply] = {}
-        is_released = trio.Event()
-        self._planned.hold = is_released.wait
 
         async def send(position: int) -> None:
             replies[position] = await self._client.send(self._requests[position], replica=position)
@@ -178,11 +183,10 @@ class Injection:
                 nursery.start_soon(send, SECOND)
                 await self._wait_for_second(replies, held_ns)
             during_hold = self._client.activity_since(held_ns)
-            held = [each for each in self._client.messages_since(self.since_ns) if each.hold]
+            held = self._hold.messages()[:1]
             has_overtaken = _has_overtaken(held, during_hold, is_answered=SECOND in replies)
             released_ns = self._clock.now_ns()
-            is_released.set()
-            self._schedule.end_hold(self._planned)
+            self._release()
         await self._clock.wait_while(self._schedule.is_busy)
         self.replies = [replies[position] for position in sorted(replies)]
 

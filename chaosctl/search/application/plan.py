@@ -383,7 +383,7 @@ def _hangs(on_link: _LinkMessages) -> Iterator[PlannedTrial]:
     """Only a closed connection shows us a timeout. In an unread protocol, such as gRPC, a call may end without that."""
     for planner, message in on_link:
         if message.is_answer and asked_label(message.label) not in (UNREAD_REQUEST, UNREAD_PUSH):
-            yield planner.trial("delay", message, "hang", hang=True)
+            yield planner.trial("delay", message, "hang", until="timeout")
 
 
 def _once_per_service(warm_up: WarmUp, planners: list[_Planner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:

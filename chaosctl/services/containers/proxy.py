@@ -127,8 +127,12 @@ class ContainerProxy(Carrier):
 
             dest, real_host = self._destinations[host]
             run.network.connected_nodes.add(dest)
-            with trio.socket.from_stdlib_socket(self._new_socket(source, run)) as upstream:
+            with (
+                trio.socket.from_stdlib_socket(self._new_socket(source, run)) as upstream,
+                ExitStack() as later_sockets,
+            ):
                 server = _ContainerEndpoint(trio.SocketStream(upstream), [dest], signals=signals[dest])
+                server.new_socket = lambda: later_sockets.enter_context(self._new_socket(source, run))
                 if source in self._nodes and dest in self._nodes:
                     await forwarder.forward(client, server, Address(real_host, port))
                 else:  # A service with `once` is no node, and gets no faults.

@@ -24,7 +24,7 @@ from typing import NamedTuple
 
 import trio
 
-from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.labelled import Hold, LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery
 from chaosctl.services.linux.carrier import LabelledConnection, Run
@@ -55,6 +55,9 @@ MAX_UNFINISHED_BYTES = 1024 * 1024
 
 A fault sees a request only when it ends, and a server that has the head might act on it before.
 """
+
+MAX_LATE_ANSWER_S = 2.0
+"""The close behind a late request waits this long for the answer. Node and uvicorn would drop the request otherwise."""
 
 KEEP_ALIVE_S = 1.0
 """A socket with keep-alive counts as probing after this time. Its own setting may be two hours, which no run lasts."""
@@ -248,9 +251,7 @@ class Pipe:
         """Hand each segment to the receiver when it arrives, in order."""
         async for segment, due_ns, messages in self._receive_channel:
             await self._wait_for_arrival(segment, due_ns)
-            for message in messages:
-                if message.hold is not None:
-                    await message.hold()  # A fault may keep the message back until some condition holds.
+            await self._wait_for_holds(segment, messages)
 
             if segment is _Flag.REFUSAL:
                 await self._refuse(*messages)
@@ -265,11 +266,28 @@ class Pipe:
             if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
                 for message in messages:
                     self._labelled_connection.delivered(message)
+            if messages and messages[-1].is_abandoned and messages[-1].hold and self._from_client:
+                with trio.move_on_after(MAX_LATE_ANSWER_S):
+                    await self._receiver.data_waiters.park()
             if segment is _Flag.FIN:
                 self.closed.set()
 
             self._in_flight_bytes -= _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
             self._window_waiters.unpark()
+
+    async def _wait_for_holds(self, segment: Segment, messages: Sequence[LabelledMessage]) -> None:
+        """Wait while a fault keeps a message back. An HTTP request waits as in a load balancer, without a connection.
+
+        A server would close an idle one after a few seconds, or serve nobody else if it has a single thread.
+        """
+        for message in messages:
+            if message.hold is None:
+                continue
+            method = message.label.partition(" ")[0].encode()
+            if message.is_refusable and isinstance(segment, bytes) and segment.startswith(method + b" "):
+                await self._receiver.disconnect_during(message.hold)
+            else:
+                await message.hold()
 
     async def _refuse(self, request: LabelledMessage) -> None:
         """Answer a request in place of the server, once that has answered all earlier ones."""
@@ -387,18 +405,40 @@ class Endpoint:
     was_reset: bool = False
     has_forgotten: trio.Event = field(default_factory=trio.Event)
     """Set to end the connection without telling the other side."""
+    data_waiters: trio.lowlevel.ParkingLot = field(default_factory=trio.lowlevel.ParkingLot)
+    """They wake when this side sends something."""
+    new_socket: Callable[[], socket.socket] | None = None
+    """For a server: makes a socket that can reach it."""
+    _reconnected: trio.Event | None = None
     _substitute: bytes = b""
 
     async def receive(self) -> bytes:
         """Return the next data; nothing after a close or a reset."""
         try:
-            return await self.stream.receive_some(MAX_SEGMENT_BYTES)
+            data = await self.stream.receive_some(MAX_SEGMENT_BYTES)
         except trio.BrokenResourceError as error:
             self._note_broken(error)
             return b""
         except trio.ClosedResourceError:
+            if self._reconnected is not None:
+                await self._reconnected.wait()
+                self._reconnected = None
+                return await self.receive()
             data, self._substitute = self._substitute, b""
-            return data
+        if self.data_waiters:
+            self.data_waiters.unpark_all()
+        return data
+
+    async def disconnect_during(self, hold: Hold) -> None:
+        """Close the connection to a server, and open another after the hold. The client sees none of that."""
+        assert self.new_socket, "only a server can be called again"
+        address = self.stream.socket.getpeername()
+        self._reconnected = reconnected = trio.Event()
+        self.stream.socket.close()
+        await hold()
+        self.stream = trio.SocketStream(trio.socket.from_stdlib_socket(self.new_socket()))
+        await self.stream.socket.connect(address)
+        reconnected.set()
 
     def replace_by(self, data: bytes) -> None:
         """Reset this side, which may have the start of a request. To the other, it seems to send `data` and close."""

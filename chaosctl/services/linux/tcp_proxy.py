@@ -114,8 +114,9 @@ class TcpProxy(Carrier):
             run.report(port.node, f"chaosctl could not forward a connection to {port.node}: {error.strerror}.")
             return
 
-        with upstream:
+        with upstream, ExitStack() as later_sockets:
             server = Endpoint(trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node])
+            server.new_socket = lambda: later_sockets.enter_context(self._loopback.new_socket())
             await forwarder.forward(client, server, Address(HOST, port.inside_port))
 
     async def _has_keep_alive(self, endpoint: Endpoint) -> bool:

@@ -500,7 +500,10 @@ OUTSIDE = {
     ),
     "a second mail after a fault": (MAILER.fault([PAID, WELCOME, WELCOME]), "remark"),
     "a second mail after a hold": (MAILER.fault([PAID, WELCOME, WELCOME], fault=DELAY), "doubled: smtp"),
-    "a second mail after a hang": (MAILER.fault([PAID, WELCOME, WELCOME], fault=DELAY | {"hang": True}), "remark"),
+    "a second mail after a hang": (
+        MAILER.fault([PAID, WELCOME, WELCOME], fault=DELAY | {"until": "timeout"}),
+        "remark",
+    ),
     "a second mail in a race": (MAILER.race([PAID, WELCOME, WELCOME], OK, CONFLICT), "race: smtp"),
     "another mail": (MAILER.fault([PAID, WELCOME, mail(text="Sorry")]), "extra?: smtp"),
     "a lost mail": (MAILER.fault([PAID]), "lost: smtp"),
@@ -590,7 +593,7 @@ IGNORED = {
 
 # Declared effects, recovery and the scenario.
 
-HANG = {"kind": "delay", "hang": True, "when": {"from": "bank", "to": "api"}}
+HANG = {"kind": "delay", "until": "timeout", "when": {"from": "bank", "to": "api"}}
 
 
 def outage(*, is_proven):

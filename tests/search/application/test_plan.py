@@ -125,7 +125,7 @@ def test_each_kind_of_call_gets_one_503_and_each_stub_one_hang():
     plan = plan_of(request(*calls), request(ORDER, charge("POST /refunds"), name="refund"))
     assert sorted(places(plan, "503")) == ["GET /rates", "POST /charges", "POST /refunds"]
     assert places(plan, "hang") == ["answer to GET /rates"]
-    assert sum(trial.fault.get("hang", False) for trial in plan) == 1
+    assert sum(trial.fault.get("until") == "timeout" for trial in plan) == 1
 
 
 def test_commit_is_delayed_only_if_a_worker_could_overtake_it():

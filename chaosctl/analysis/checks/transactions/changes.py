@@ -5,6 +5,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.trials import Trial
 from chaosctl.analysis.trials.accounting import unread_stores
 from chaosctl.analysis.trials.causes import Suspect, accept_line, suspect_of
+from chaosctl.analysis.trials.holds import not_outlasted
 from chaosctl.analysis.trials.judge import Judge, judge_trials
 from chaosctl.analysis.trials.symptoms import DEADLINE_ADVICE
 from chaosctl.analysis.verdict.liveness import as_suspected
@@ -52,4 +53,6 @@ def _judge_coverage(judge: Judge, trials: list[Trial]) -> CheckResult:
         return untested(f"The trial did not happen: {trials[0].missed}." if trials else "No trial ran.")
     if gap := next(unread_stores(judge, [name for trial in tried for name in trial.requests]), ""):
         return untested(gap)
+    if timer := next(filter(None, map(not_outlasted, tried)), ""):
+        return untested(f"A hold ended too early. {timer}")
     return passed(f"{count_text(len(tried), 'trial')} ended as without a fault.", trials=len(tried))
