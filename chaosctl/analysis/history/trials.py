@@ -56,6 +56,8 @@ class Change(Record, kw_only=True):
     verb: Literal["new", "changed", "gone"] = "new"
     cells: dict[str, tuple[Cell, Cell]] = {}
     """The old and the new value of each column or JSON path that differs."""
+    traits: dict[str, str] = {}
+    """What the cells leave out, such as which row it is (`analysis/trials/traits.py`)."""
     is_foreign: bool = False
     """Whether the row has the ID of an earlier request, and not that of this one."""
     is_settled: bool = False
@@ -67,6 +69,10 @@ class Change(Record, kw_only=True):
     is_fleeting: bool = False
     """Whether it expires so soon that a trial may outlast it."""
     idempotency_key: int = 0
+
+    @property
+    def has_only_traits(self) -> bool:
+        return self.verb == "changed" and not self.cells
 
     def step_at(self, path: str) -> float:
         """Return by how much a number has risen, from 0 if it is new. Other cells give 0."""

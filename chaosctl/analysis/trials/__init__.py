@@ -10,6 +10,7 @@ violations of it in 12 shops.
                 normal.py         which changes belong to a request, and why the others do not
     checking    endings.py        the ways in which a trial may end, and the closest of them
                 excuses.py        the differences that are right, and those that only the user can judge
+                traits.py         which row a change has hit, the order in an array, and times within texts
                 checks.py         one check for each property. It returns an *anomaly*.
     wording     differences.py    a mismatch as a table
                 symptoms.py       an anomaly in sentences: its *symptom*

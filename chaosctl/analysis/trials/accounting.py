@@ -12,9 +12,10 @@ The other way round, a change without a commit in the traffic is a gap, because 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from chaosctl.analysis.history.trials import CLIENTS, TIME, Change, KnownRequest, Moment, Sample, Trial, UsualMessage
+from chaosctl.analysis.history.trials import CLIENTS, TIME, Change, KnownRequest, Sample, Trial, UsualMessage
 from chaosctl.analysis.trials.comparison import Comparison
 from chaosctl.analysis.trials.normal import Normal, Scope, is_among
+from chaosctl.analysis.trials.rows import Trait
 from chaosctl.experiment.suggestions import join_names
 
 HOW_TO_GO_ON = 'Declare an effect for it in [expect.effects], or add "{}" to expect.ignore.'
@@ -121,15 +122,14 @@ class Account:
 
     def _add_blurred(self, change: Change) -> None:
         """List what the cells of a change leave out."""
-        if change.expires:
-            self._names["How soon a Redis key expires"].add(change.table)
-        for path, (_old, new) in change.cells.items():
-            if "[]" in path:
-                self._names["The order within arrays"].add(f"{change.table}.{path.partition('[]')[0]}")
-            if isinstance(new, Moment):
-                self._names["Differences in times that the clock could explain"].add(f"{change.table}.{path}")
-            elif TIME in str(new):
-                self._names["Times within texts and arrays"].add(f"{change.table}.{path}")
+        times = [path for path, (_old, new) in change.cells.items() if TIME in str(new)]
+        times += [name.removeprefix(Trait.OLD) for name, text in change.traits.items() if text == TIME]
+        self._names["Differences in times that the clock could explain"].update(
+            f"{change.table}.{path}" for path in times
+        )
+        self._names["The order within arrays, where it varies or two requests meet"].update(
+            f"{change.table}.{name.removeprefix(Trait.ORDER)}" for name in change.traits if name.startswith(Trait.ORDER)
+        )
 
     def _add_samples(self, normal: Normal, tested: Sequence[str]) -> None:
         for names, race in dict.fromkeys((tuple(each.requests), each.race) for each in normal.samples):

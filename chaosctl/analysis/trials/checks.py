@@ -9,6 +9,7 @@ from chaosctl.analysis.history.trials import Answer, Change, Moment, TracedId
 from chaosctl.analysis.trials.comparison import Kind, Mismatch, by_kind, cells_at
 from chaosctl.analysis.trials.endings import Case, Ending
 from chaosctl.analysis.trials.normal import is_among, is_like
+from chaosctl.analysis.trials.traits import disturbed_traits, lost_traits
 
 RETRY_STATUSES = ("408", "409", "423", "425", "429")
 """These ask the client to try again: timeout, conflict, locked, too early, too many requests."""
@@ -29,6 +30,7 @@ Name = Literal[
     "too little",
     "doubtful rows",
     "unusual count",
+    "unusual trait",
     "claims work",
     "denies work",
     "same value",
@@ -68,7 +70,7 @@ def find_anomalies(case: Case) -> Iterator[Anomaly]:
         if trial.race and len(trial.answers) == 2:
             own_work += [keeps_values_apart, hides_deadlocks, refuses_no_valid_request, has_one_winner]
             own_work += [keeps_answers_apart, answers_like_an_order]
-        own_work += [does_what_it_claims, undoes_what_it_refuses]
+        own_work += [does_what_it_claims, undoes_what_it_refuses, has_usual_traits]
         groups += [[keeps_earlier_effects, spares_other_requests], own_work, [leaves_no_doubt], [has_usual_counts]]
     groups += [[serves_later_requests], [passes_scenario]]
     for group in groups:
@@ -232,6 +234,13 @@ def has_usual_counts(case: Case) -> Anomaly | None:
             nearest = case.comparison.rows(kind)[counts.index(fewest if count < fewest else max(counts))]
             facts = {"count": count, "fewest": min(counts), "most": max(counts)}
             return Anomaly("unusual count", facts=facts, rows=Mismatch(found[kind], nearest))
+    return None
+
+
+def has_usual_traits(case: Case) -> Anomaly | None:
+    """The usual changes hit the usual rows, and keep the order in arrays and the times in texts."""
+    for words, rows in [*lost_traits(case), *disturbed_traits(case)] if case.fits else ():
+        return Anomaly("unusual trait", facts={"trait": words}, rows=rows, usual=rows.missing)
     return None
 
 

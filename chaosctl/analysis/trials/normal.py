@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import Answer, Change, Sample, UsualMessage, WarmUp
 from chaosctl.analysis.trials.comparison import Comparison, Kind, kind_of
-from chaosctl.analysis.trials.rows import CALL_LABEL, ENTRIES
+from chaosctl.analysis.trials.rows import CALL_LABEL, ENTRIES, Trait
 
 
 class LeftOut(StrEnum):
@@ -101,9 +101,14 @@ class Normal:
         kept = []
         for change in changes:
             cells = {path: pair for path, pair in change.cells.items() if not self.is_ignored(f"{change.table}.{path}")}
-            if not self.is_ignored(change.table) and (cells or change.verb != "changed"):
-                kept.append(replace(change, cells=cells))
+            traits = {name: text for name, text in change.traits.items() if not self._ignores_trait(change.table, name)}
+            if not self.is_ignored(change.table) and (cells or change.verb != "changed" or change.has_only_traits):
+                kept.append(replace(change, cells=cells, traits=traits))
         return kept
+
+    def _ignores_trait(self, table: str, name: str) -> bool:
+        paths = (name.removeprefix(start) for start in Trait if name.startswith(start))
+        return any(self.is_ignored(f"{table}.{path}{ENTRIES}") for path in paths)
 
 
 class Scope:
@@ -148,6 +153,11 @@ class Scope:
                 kept.append(change)
         return kept
 
+    def with_traits(self, changes: Sequence[Change]) -> list[Change]:
+        """Return these too, and the rows in which only a trait has changed."""
+        rows = self._normal.without_ignored(each for each in changes if each.has_only_traits and not each.is_foreign)
+        return self.own(changes) + [row for row in rows if not self.why_left_out(row)]
+
     def of_others(self, changes: Iterable[Change]) -> list[Change]:
         """Return the changes to rows of earlier requests that nothing explains."""
         rows = self.comparison().without_clock(filter(self._is_others, self._considered(changes)))
@@ -165,7 +175,8 @@ class Scope:
         return LeftOut.LATE_WORK if self._may_be_late_work(change) else None
 
     def _considered(self, changes: Iterable[Change]) -> list[Change]:
-        return [each for each in self._normal.without_ignored(changes) if not self.why_left_out(each)]
+        kept = self._normal.without_ignored(changes)
+        return [each for each in kept if not (each.has_only_traits or self.why_left_out(each))]
 
     def _is_idle(self, change: Change) -> bool:
         """A row with a request's ID is no heartbeat, unless the idle application writes rows with IDs too."""

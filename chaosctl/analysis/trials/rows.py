@@ -17,6 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
+from enum import StrEnum
 from hashlib import blake2b
 from math import fsum
 from zlib import crc32
@@ -68,6 +69,16 @@ Row = Mapping[str, object]
 _Leaves = dict[str, list[Cell]]
 
 
+class Trait(StrEnum):
+    """The start of a trait's name. A column or a field of the request follows."""
+
+    KEY = "primary key"
+    NAMED = "value from the request's "
+    OLD = "old value of "
+    ORDER = "order in "
+    TIMES = "time in "
+
+
 @dataclass(frozen=True)
 class Flattener:
     """Knows the IDs of the requests under test and of all requests so far, and their start in seconds since 1970."""
@@ -81,8 +92,11 @@ class Flattener:
     def change(self, store: Store, table: str, old: Row | None, new: Row | None) -> Change | None:
         """Return how a row has changed, or None if only the clock has."""
         cells = {} if new is None else self._changed_cells(old or {}, new)
-        if old is not None and new is not None and not cells:
+        traits = dict(self._new_traits(old or {}, new or {}))
+        if old is not None and new is not None and not (cells or traits):
             return None
+        if old and store == "table":  # A Redis key has its name.
+            traits |= self._old_traits(old, cells)
         ids = set(self._ids_in((old, new)))
         has_own_id = not ids.isdisjoint(self.own_ids)
         is_foreign = bool(ids) and not has_own_id
@@ -91,6 +105,7 @@ class Flattener:
             table=table,
             verb="new" if old is None else "gone" if new is None else "changed",
             cells=cells,
+            traits=traits,
             is_foreign=is_foreign,
             is_settled=is_foreign and ids.isdisjoint(self.unsettled_ids),
             has_own_id=has_own_id,
@@ -105,6 +120,39 @@ class Flattener:
 
     def _ids_in(self, value: object) -> list[str]:
         return sorted(filter(self.all_ids.__contains__, _ANY_ID.findall(repr(value))))
+
+    def _text(self, value: object) -> str:
+        """Return a value without its IDs, times and order."""
+        return ", ".join(sorted(f"{path}{leaf}" for path, leaf in self._leaves("", value, depth=0)))
+
+    def _old_traits(self, old: Row, cells: dict[str, tuple[Cell, Cell]]) -> Iterator[tuple[str, str]]:
+        for column, value in old.items():
+            if not (column in cells and isinstance(value, int | float)):  # A counter may start anywhere.
+                yield Trait.OLD + column, self._text(value)
+
+    def _new_traits(self, old: Row, new: Row) -> Iterator[tuple[str, str]]:
+        for column, value in new.items():
+            if value == old.get(column):
+                continue
+            before = dict(_arrays(column, old.get(column), depth=0))
+            for path, items in _arrays(column, value, depth=0):
+                if len(items) > 1 and items != before.get(path):
+                    yield Trait.ORDER + path, self._order(before.get(path, []), items)
+            if times := Counter(self._blurred_times(value)) - Counter(self._blurred_times(old.get(column))):
+                yield Trait.TIMES + column, str(sorted(times))
+
+    def _order(self, old: list[object], new: list[object]) -> str:
+        """Return the items that an array has gained, and all of them if the others have changed places."""
+        before, after = (dict.fromkeys(map(repr, items)) for items in (old, new))
+        has_moved = list(filter(after.__contains__, before)) != list(filter(before.__contains__, after))
+        return str([self._text(item) for item in new if has_moved or repr(item) not in before])
+
+    def _blurred_times(self, value: object) -> list[float]:
+        """Return the times within a text, and the numbers that only look like one. "Now" is none of them."""
+        if isinstance(value, str) and _DATE.fullmatch(value):
+            return []
+        cells = map(self._cell, [value] if isinstance(value, int | float) else _DATE.findall(str(value)))
+        return [cell.at_s for cell in cells if isinstance(cell, Moment) and abs(cell.ahead_s) > TOLERANCE_S]
 
     def _changed_cells(self, old: Row, new: Row) -> dict[str, tuple[Cell, Cell]]:
         leaves = self._leaves_by_path(old), self._leaves_by_path(new)
@@ -196,6 +244,15 @@ def _parsed(value: object) -> object:
     return value
 
 
+def _arrays(path: str, value: object, depth: int) -> Iterator[tuple[str, list[object]]]:
+    value = _parsed(value)
+    if isinstance(value, list):
+        yield path, value
+    elif isinstance(value, dict) and depth < MAX_DEPTH:
+        for key in filter(_is_field, value):
+            yield from _arrays(f"{path}.{key}", value[key], depth + 1)
+
+
 def _is_field(key: str) -> bool:
     return bool(_FIELD.fullmatch(key)) and mask(key) == key
 
@@ -278,6 +335,7 @@ class Redactor:
                     path: (self._cell(change.table, path, old), self._cell(change.table, path, new))
                     for path, (old, new) in change.cells.items()
                 },
+                traits={name: text if text == TIME else self.digest(text) for name, text in change.traits.items()},
             )
             for change in changes
         ]

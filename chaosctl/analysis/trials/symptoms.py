@@ -32,6 +32,7 @@ SymptomKind = Literal[
     "instead",
     "differs",
     "varies more",
+    "other trait",
     "claims work",
     "denies work",
     "succeeds twice",
@@ -96,6 +97,9 @@ _WORDS: dict[Name, _Words] = {
         "varies more",
         "{sent}: {subjects} gained {count}. Without a fault, it gains {fewest} to {most}.",
         "May that number vary so much?",
+    ),
+    "unusual trait": _Words(
+        "other trait", "{sent}: among the rows with {trait}, {difference}", "May {subjects} differ in that?"
     ),
     "claims work": _Words(
         "claims work",

@@ -10,6 +10,7 @@ growth        notes.text: "a b" -> "a b c"               one more word
 presence      orders.id                                  any value
 """
 
+from calendar import monthrange
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
@@ -17,7 +18,7 @@ from math import floor, log10
 from typing import NamedTuple
 
 from chaosctl.analysis.history.trials import Cell, Moment
-from chaosctl.analysis.trials.rows import TOLERANCE_S, WORD
+from chaosctl.analysis.trials.rows import DAY_S, TOLERANCE_S, WORD
 
 Pair = tuple[Cell, Cell]
 
@@ -95,6 +96,7 @@ class _Times:
     def __init__(self, samples: Sequence[Sequence[Pair]]) -> None:
         pairs, fixed = [pair for sample in samples for pair in sample], fixed_times(samples)
         self._moments = [new for _old, new in pairs if isinstance(new, Moment) and new.at_s not in fixed]
+        self._dates = [new for _old, new in pairs if isinstance(new, Moment) and new.at_s % DAY_S == 0]
         self._steps_s = [step for pair in pairs if (step := step_s(*pair)) and not short_step_s(*pair)]
 
     def by_difference(self, old: Cell, new: Cell) -> object:
@@ -109,11 +111,20 @@ class _Times:
 
     def by_value(self, _old: Cell, new: Cell) -> object:
         if isinstance(new, Moment):
+            for known in self._dates:
+                if known.at_s == new.at_s or _is_same_date_a_day_later(known, new):
+                    return known
             for known in self._moments:
                 if known.at_s == new.at_s or abs(known.ahead_s - new.ahead_s) < TOLERANCE_S:
                     return known
             return Moment(new.at_s, 0)
         return new
+
+
+def _is_same_date_a_day_later(known: Moment, new: Moment) -> bool:
+    """Return whether midnight in UTC has come between two requests that write a date such as "today"."""
+    known_start_s, new_end_s = known.at_s - known.ahead_s, new.at_s - new.ahead_s + TOLERANCE_S
+    return new.at_s - known.at_s == DAY_S and new_end_s // DAY_S > known_start_s // DAY_S
 
 
 def _by_months(old: Cell, new: Cell) -> int | None:
@@ -124,7 +135,7 @@ def _by_months(old: Cell, new: Cell) -> int | None:
         start, end = (datetime.fromtimestamp(0, UTC) + timedelta(seconds=each.at_s) for each in (old, new))
     except OverflowError:
         return None
-    is_whole = (start.day, start.time()) == (end.day, end.time())
+    is_whole = (min(start.day, monthrange(end.year, end.month)[1]), start.time()) == (end.day, end.time())
     return 12 * (end.year - start.year) + end.month - start.month if is_whole else None
 
 

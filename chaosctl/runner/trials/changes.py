@@ -7,16 +7,18 @@ import re
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from itertools import islice, zip_longest
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, unquote
 
 import msgspec
 import trio
 
 from chaosctl.analysis.history.trials import Cell, Change
 from chaosctl.analysis.trials.normal import bare_name
-from chaosctl.analysis.trials.rows import CALL_LABEL, NEW_ROW, Flattener, Row
+from chaosctl.analysis.trials.rows import CALL_LABEL, NEW_ROW, Flattener, Row, Trait
+from chaosctl.analysis.trials.views import LONG_STEP_S
 from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.trials.client import TrialClient
@@ -28,6 +30,9 @@ MAX_READ_ATTEMPTS = 3
 """A reading fails if a table has been dropped, as by a migration in the background. The next one lists them again."""
 
 MAX_CHANGES = 5000
+
+LAST_EXPIRY_S = 2**37
+"""Redis allows later times than Python does."""
 
 FLEETING_S = 90
 """A trial may outlast a key that expires within this time."""
@@ -82,6 +87,7 @@ class ChangeWatcher:
             server.parts_before.clear()
         self._start_s = time.time()
         self._stub_messages.clear()
+        self._client.sent.clear()
         self._effects_before = self._application.effects
         self._own_ids = own_ids
 
@@ -130,10 +136,12 @@ class ChangeWatcher:
 
     def _changed_rows(self, service: str, rows: list[_ChangedRow], flattener: Flattener) -> Iterator[Change | None]:
         new_keys = self._note_new_keys(service, rows)
+        fields = self._fields_of_requests(flattener)
         for table, old, new in rows:
             if service in self._redises:
                 yield self._changed_key(flattener, old, new)
             elif change := flattener.change("table", self._name(service, table), old, new):
+                change.traits = _which_row(self._servers[service].layouts[table], old, new, fields) | change.traits
                 for column, target in self._servers[service].layouts[table].references.items():
                     if new and column in change.cells:
                         before, after = map(_as_reference, change.cells[column])
@@ -141,6 +149,17 @@ class ChangeWatcher:
                         change.cells[column] = before, NEW_ROW if is_new else after
                         change.cells.pop(f"{column}.step", None)
                 yield change
+
+    def _fields_of_requests(self, flattener: Flattener) -> dict[str, set[str]]:
+        """Return for each value in the requests since `begin` the fields that have it."""
+        fields = defaultdict(set)
+        for http in filter(None, (request.http for request in self._client.sent)):
+            path, _, query = http.target.partition("?")
+            parts: dict[str, object] = {f"path (part {n})": unquote(part) for n, part in enumerate(path.split("/"))}
+            parts |= {"query": dict(parse_qsl(query)), "body": _parsed_body(http.body)}
+            for name, cell in replace(flattener, all_ids=()).cells(parts).items():
+                fields[_as_text(cell)].add(name)
+        return fields
 
     def _note_new_keys(self, service: str, rows: list[_ChangedRow]) -> set[tuple[str, str]]:
         """Return the table and the key of each new row. The key of a row in Redis is the number in its name."""
@@ -166,13 +185,16 @@ class ChangeWatcher:
 
     def _changed_key(self, flattener: Flattener, old: Row | None, new: Row | None) -> Change | None:
         row = new or old or {}
-        expires_s = float(str(row["expires"]))
-        was_lasting = old and not old["expires"]
-        old, new = (each and {**each, "expires": bool(each["expires"])} for each in (old, new))
+        old_s, expires_s = (float(str(each["expires"])) for each in (old or row, row))
+        is_renewed = old_s and -1 < expires_s - old_s < LONG_STEP_S  # That only follows the clock.
+        old = old and {**old, "expires": _expiry(expires_s if is_renewed else old_s)}
+        new = new and {**new, "expires": _expiry(expires_s)}
         change = flattener.change("redis", self._key_name(row), old, new)
         if change:
             change.expires = bool(expires_s)
-            change.is_fleeting = not was_lasting and 0 < expires_s < max(self._start_s + FLEETING_S, time.time())
+            change.is_fleeting = all(
+                0 < each < max(self._start_s + FLEETING_S, time.time()) for each in (old_s, expires_s)
+            )
             change.cells.pop("key", None)
         return change
 
@@ -187,8 +209,7 @@ class ChangeWatcher:
 
     def _call(self, call: LabelledMessage, flattener: Flattener) -> Change:
         _, stub, label = self._client.kind_of(call)
-        text = call.body.decode(errors="replace")
-        body = text if text.startswith(("{", "[")) else dict(parse_qsl(text)) or text
+        body = _parsed_body(call.body)
         change = flattener.change("mail" if label == SMTP_MESSAGE else "call", stub, None, {"body": body})
         assert change, "a new row is a change"
         change.cells[CALL_LABEL] = None, label
@@ -196,6 +217,29 @@ class ChangeWatcher:
         change.is_settled = change.is_foreign and call.ids.isdisjoint(self.unsettled_ids)
         change.idempotency_key = call.idempotency_key
         return change
+
+
+def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict[str, set[str]]) -> dict[str, str]:
+    """Return the traits that tell a row from the others of its table."""
+    # Two sequences may count side by side. So the key of a new row equals many a field, and means none of them.
+    values = [value for column, value in (old or new or {}).items() if old or column not in layout.key]
+    traits = {Trait.NAMED + name: "" for value in values if value for name in fields.get(_as_text(value), ())}
+    if old and layout.key:
+        traits[Trait.KEY.value] = str([old[column] for column in layout.key])
+    return traits
+
+
+def _as_text(value: object) -> str:
+    return str(value).removesuffix(".0")
+
+
+def _parsed_body(body: bytes) -> object:
+    text = body.decode(errors="replace")
+    return text if text.startswith(("{", "[")) else dict(parse_qsl(text)) or text
+
+
+def _expiry(time_s: float) -> str | bool:
+    return bool(time_s) and datetime.fromtimestamp(min(time_s, LAST_EXPIRY_S), UTC).isoformat()
 
 
 def _as_reference(cell: Cell) -> Cell:

@@ -34,7 +34,9 @@ class Resampler:
         differs = any(each.differences or each.subjects == ["answers"] for each in symptoms)
         alone: list[Order] = [] if trial.race else [(steps, None)]
         with suppress(Diverged):  # The probes of the next trial deal with that.
-            if differs and not trial.is_cut_short:
+            if [each.kind for each in symptoms] == ["other trait"]:  # Only single requests teach traits.
+                await self._add_samples(trial, (steps[:1], None), SERIES_LENGTH)
+            elif differs and not trial.is_cut_short:
                 for order in [*alone, *pairs] if len(trial.answers) > 1 else alone:
                     await self._add_samples(trial, order, SAMPLE_COUNT if order[1] else SERIES_LENGTH)
             elif trial.has_broken_something and (differs or not self._has_shown_health(trial)):

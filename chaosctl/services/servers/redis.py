@@ -21,7 +21,7 @@ from chaosctl.node.pattern import BrokerSync
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import BacklogQuery, RedisQuery, TablesQuery
 from chaosctl.services.servers.system import System, SystemOptions
-from chaosctl.services.servers.tables import PART_COUNT, Row, TableRows, TablesReading
+from chaosctl.services.servers.tables import MAX_CELL_CHARS, PART_COUNT, Row, TableRows, TablesReading
 from chaosctl.services.traffic.labels import mask_name
 
 if TYPE_CHECKING:
@@ -66,9 +66,10 @@ MAX_KEYS = 20_000
 
 DIGESTS_IN_LUA = """
 redis.call('SELECT', ARGV[1])
-local digests = {}
+local digests, now = {}, redis.call('TIME')[1]
 for _, key in ipairs(redis.call('KEYS', '*')) do
-    local expires = redis.call('PTTL', key) > 0 and 'e' or ''
+    local left = redis.call('PTTL', key)
+    local expires = left > 0 and math.floor((now + left / 1000) / 60) or ''
     table.insert(digests, {key, redis.sha1hex(redis.call('DUMP', key) or '') .. expires})
 end
 return digests
@@ -79,7 +80,7 @@ redis.call('SELECT', ARGV[1])
 local key, kind = KEYS[1], redis.call('TYPE', KEYS[1]).ok
 local commands = {
     [kind] = kind ~= 'none' and {'DUMP', key} or nil, ['ReJSON-RL'] = {'JSON.GET', key},  -- The types of modules.
-    string = {'GETRANGE', key, 0, 32000}, hash = {'HGETALL', key}, set = {'SMEMBERS', key},
+    string = {'GET', key}, hash = {'HGETALL', key}, set = {'SMEMBERS', key},
     list = {'LRANGE', key, 0, -1}, zset = {'ZRANGE', key, 0, -1, 'WITHSCORES'}, stream = {'XRANGE', key, '-', '+'}}
 return commands[kind] and {redis.call('PTTL', key), kind, redis.call(unpack(commands[kind]))} or {}
 """
@@ -187,7 +188,7 @@ def _redis_value(kind: bytes, content: Any) -> object:
         text = content.decode(errors="backslashreplace")
         with suppress(ValueError):
             return _number(text) if text.lstrip("-")[:1].isdecimal() else text
-        return text
+        return text if len(text) <= MAX_CELL_CHARS else f"{zlib.crc32(content):x}"
     if not isinstance(content, list):
         return content
     if kind == b"stream":
@@ -195,7 +196,7 @@ def _redis_value(kind: bytes, content: Any) -> object:
     if kind in (b"hash", b"zset"):
         pairs = zip(content[::2], content[1::2], strict=True)
         return {name.decode(errors="backslashreplace"): _redis_value(b"", value) for name, value in pairs}
-    return [_redis_value(b"", each) for each in content]
+    return [_redis_value(b"", each) for each in (sorted(content) if kind == b"set" else content)]
 
 
 def _number(text: str) -> object:

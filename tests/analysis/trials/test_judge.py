@@ -75,7 +75,7 @@ VALUES = {
     "any value where samples differ": (RANDOM.fault([new("tokens", id=77, value="z", scope="read")]), "pass"),
     "no value where samples differ": (RANDOM.fault([new("tokens", id=77, value=None, scope="read")]), "lost: tokens"),
     "a column beside random ones": (RANDOM.fault([new("tokens", id=77, value="z", scope="all")]), "lost: tokens"),
-    "a column that only some samples change": (SOMETIMES.fault([changed("users", logins=(5, 6))]), "pass"),
+    "a column that only some samples change": (SOMETIMES.fault([changed("users", logins=(5, 6), hint="a")]), "pass"),
     "a column beside that one": (SOMETIMES.fault([changed("users", logins=(5, 7))]), "doubled: users"),
     "a column that no sample changes": (
         SHOP.fault([PAYMENT, changed("orders", state=("open", "paid"), total=(5, 9))]),

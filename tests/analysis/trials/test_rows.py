@@ -70,8 +70,8 @@ def test_change_has_only_the_cells_that_differ():
     assert (gone("t", a=1).verb, gone("t", a=1).cells) == ("gone", {})
 
 
-def test_row_in_which_only_times_or_an_order_change_is_no_change():
-    assert changed("users", seen=(NOW_S, NOW_S + 1), tags=(["a", "b"], ["b", "a"])) is None
+def test_row_in_which_only_times_follow_the_clock_is_no_change():
+    assert changed("users", seen=(NOW_S, NOW_S + 1)) is None
 
 
 @pytest.mark.parametrize(

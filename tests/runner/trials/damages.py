@@ -13,11 +13,8 @@ class Damage(NamedTuple):
     place: str
     commands: list
     varying: str = ""
-    is_blind_spot: bool = False
-    """Whether chaosctl is known to miss it, as it does all in BLIND_SPOTS, a new order, and a new time to live."""
 
 
-REORDERED = document(path=["b", "a"])
 WRONG_DOCUMENTS = [
     document(total=8),
     document(total="7"),
@@ -28,7 +25,7 @@ WRONG_DOCUMENTS = [
     document(items=[{"sku": "pen", "count": 4}, {"sku": "ink", "count": 1}]),
     document(seats={"12": "ben", "14": "ann"}),
     document(seats={"12": "ann", "15": "ben"}),
-    REORDERED,
+    document(path=["b", "a"]),
     document(path=["a", "b", "b"]),
 ]
 NUMBERS = ["@ + 1", "@ - 1", "-@", "0", "@ / 2"]
@@ -58,14 +55,6 @@ WRONG_VALUES = {
     "owner": ["'nobody'", "'OTHER'"],
 }
 """In SQL, for each column. @ is the right value, and OTHER the ID of an earlier request."""
-
-BLIND_SPOTS = {
-    "doc": [f"'{REORDERED}'"],  # A race or a hash seed may change an order.
-    "sizes": ["'[6,2,1]'"],
-    "note": ["replace(@, '05-01', '06-01')"],  # A time within a text is masked.
-    "like_a_time": ["@ + 1", "@ - 1"],  # A number near the clock's counts as a time.
-    "seen": [MINUTE],  # A time that is set to about now is no change.
-}
 
 
 class Tables:
@@ -119,7 +108,7 @@ class Tables:
             if (self._kind, name) == ("postgresql", "sizes"):
                 value = value.replace("[", "{").replace("]", "}")
             update = f"UPDATE {table} SET {name} = {value} WHERE {row}"
-            yield Damage(table, [update], f"{table}.{name}" * varies, wrong in BLIND_SPOTS.get(name, ()))
+            yield Damage(table, [update], f"{table}.{name}" * varies)
 
 
 class Keys:
@@ -157,11 +146,7 @@ class Keys:
                 is_written = edit[0][0] in {"token": ["APPEND"], "seen": ["INCRBY"]}.get(name, ())
                 varies = is_written and (owner == self._owner or name == "seen")
                 commands = [(verb, key, *rest) for verb, *rest in edit]
-                yield Damage(key, commands, f"{name}:{{id}}.value" * varies, self._is_blind_spot(key, edit))
-
-    def _is_blind_spot(self, key, edit):
-        verbs, (expiry, _dump) = [command[0] for command in edit], self._right[key]
-        return REORDERED in edit[0] or verbs == ["LSET", "LSET"] or (verbs == ["EXPIRE"] and expiry > 0)
+                yield Damage(key, commands, f"{name}:{{id}}.value" * varies)
 
     def _wrong_string(self, key):
         right = self._db.get(key)

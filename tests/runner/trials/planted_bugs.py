@@ -123,6 +123,16 @@ def close(db, key):
 # Faults.
 
 
+PARTIES = {}
+
+
+def wire(db, payer, payee):
+    parties = PARTIES.setdefault(payer, [payee, payer]) if BUG else [payee, payer]
+    parties.reverse()  # A retry reverses the same list again.
+    for key, amount in zip(parties, (-1, 1), strict=True):
+        db.execute("UPDATE things SET amount = amount + %s WHERE id = %s", [amount, key])
+
+
 def ship(db, key):
     if db.execute("UPDATE things SET state = 'shipped' WHERE id = %s AND state = 'open'", [key]).rowcount:
         if BUG:

@@ -2,7 +2,6 @@
 
 The store of a correct shop is damaged after the request of a real trial. chaosctl reads and judges it, and the damage
 is undone for the next. Only a cell that truly varies may pass, and only if "Not compared" lists it.
-The known exceptions are counted apart, as blind spots.
 """
 
 import os
@@ -64,7 +63,7 @@ def ending_of(damage, injection):
     account.add(injection._sampler.judge, ["POST /open/*", "POST /buy/*"], [injection.trial])
     if any(damage.varying in names for names in account.not_compared().values()):
         return "listed"
-    return "in a blind spot" if damage.is_blind_spot else "silent"
+    return "silent"
 
 
 def try_damages(kind, tunnel, injection, endings):
