@@ -39,7 +39,8 @@ Store = Literal["effect", "call", "mail", "table", "redis"]
 """Where a change is. Those that tell a reader most come first."""
 
 _SQL_LABEL = re.compile(
-    r"(^|; )((SELECT|INSERT|UPDATE|DELETE|REPLACE|MERGE|TRUNCATE|CALL|COPY|COMMIT) [^/]|(SQL|DO|EXECUTE|LOAD|XA)\b)"
+    r"(^|; )((SELECT|INSERT|UPDATE|DELETE|REPLACE|MERGE|TRUNCATE|CALL|COPY|COMMIT|PREPARE|ROLLBACK) [^/]"
+    r"|(SQL|DO|EXECUTE|LOAD|XA)\b)"
 )
 
 
@@ -265,6 +266,15 @@ class Outage(Record, kw_only=True):
     """Whether a healthy application would have worked by then."""
 
 
+class InDoubt(Record, kw_only=True):
+    """Branches of a two-phase commit stayed prepared, until chaosctl rolled them back."""
+
+    servers: list[str]
+    waited_s: float
+    is_proven: bool
+    """Whether the application's recovery had its whole time."""
+
+
 class Trial(Record, kw_only=True):
     """What the runner saw during one trial."""
 
@@ -296,6 +306,7 @@ class Trial(Record, kw_only=True):
     """Whether its wait was short, because an earlier trial had waited for the same in vain."""
     written_after_fault: list[str] = []
     """The tables that programs wrote between the fault and the first answer."""
+    in_doubt: InDoubt | None = None
     has_deadlock: bool = False
     hung_s: float = 0.0
     """How long a program waited for a stub, if it never gave up."""

@@ -100,6 +100,7 @@ _SHARED_CAUSES: dict[SymptomKind, str] = {
     "lost": "missing",
     "half done": "missing",
     "hangs": "no timeout",
+    "in doubt": "in doubt",
     "touches others": "touches others",
     "extra": "extra",
     "instead": "instead",

@@ -16,6 +16,7 @@ RETRY_STATUSES = ("408", "409", "423", "425", "429")
 
 Name = Literal[
     "no timeout",
+    "in doubt",
     "stuck",
     "stuck before",
     "effects wiped",
@@ -65,7 +66,9 @@ def find_anomalies(case: Case) -> Iterator[Anomaly]:
     """Yield at most one of each group of checks. A later check of a group would only show the same damage again."""
     trial = case.trial
     groups: list[list[Check]] = [[gives_up_on_stubs, recovers]]
-    if trial.answers and not (trial.missed or trial.fault.get("burst")):  # A burst tests only the recovery.
+    if trial.in_doubt:  # Its data is undecided, and its locks may stop any request.
+        groups = [[ends_its_branches]]
+    elif trial.answers and not (trial.missed or trial.fault.get("burst")):  # A burst tests only the recovery.
         own_work: list[Check] = [has_declared_effects, ends_like_a_sample]
         if trial.race and len(trial.answers) == 2:
             own_work += [keeps_values_apart, hides_deadlocks, refuses_no_valid_request, has_one_winner]
@@ -87,6 +90,12 @@ def gives_up_on_stubs(case: Case) -> Anomaly | None:
         return None
     program, stub = (str(case.trial.fault.get("when", {}).get(end, "a service")) for end in ("to", "from"))
     return Anomaly("no timeout", [stub], {"program": program, "seconds": case.trial.hung_s})
+
+
+def ends_its_branches(case: Case) -> Anomaly | None:
+    """Each prepared branch of a two-phase commit is committed or rolled back."""
+    left = case.trial.in_doubt
+    return Anomaly("in doubt", left.servers, {"seconds": left.waited_s}) if left else None
 
 
 def recovers(case: Case) -> Anomaly | None:

@@ -17,6 +17,7 @@ DEADLINE_ADVICE = "It was still missing when chaosctl stopped waiting. If it may
 SymptomKind = Literal[
     "harms others",
     "stuck",
+    "in doubt",
     "race",
     "doubled",
     "deadlock",
@@ -76,6 +77,9 @@ _WORDS: dict[Name, _Words] = {
     "no timeout": _Words(
         "hangs", "{request}: {program} still waited for {subjects} after {seconds:.0f} s. It needs a timeout."
     ),
+    "in doubt": _Words(
+        "in doubt", "{request} left a transaction in doubt: it was still prepared on {subjects} after {seconds:.0f} s."
+    ),
     "stuck": _Words("stuck", "After a fault in {request}, the application {outage}."),
     "stuck before": _Words("stuck", "The application {outage}, after an earlier trial."),
     "later wrong": _Words("stays wrong", "After a fault in {request}, later requests go wrong: {difference}"),
@@ -128,6 +132,14 @@ _WORDS: dict[Name, _Words] = {
     ),
 }
 
+_ADVICE: dict[Name, list[str]] = {
+    "refused": ["A client does not repeat a request after that status. It would after 409."],
+    "in doubt": [
+        "A prepared branch keeps its locks until a program commits it or rolls it back. chaosctl rolled it back.",
+        "If the application's recovery takes longer, shorten its timers, or raise expect.deadline.",
+    ],
+}
+
 
 def symptom_of(anomaly: Anomaly, case: Case) -> Symptom:
     words, differences = _words_for(anomaly), _differences(anomaly, case)
@@ -178,6 +190,8 @@ def _differences(anomaly: Anomaly, case: Case) -> list[Difference]:
 def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
     if anomaly.name == "no samples":
         return "They are lost."
+    if anomaly.name == "in doubt" and trial.in_doubt and not trial.in_doubt.is_proven:
+        return "Its wait was short, because an earlier trial had waited for a recovery in vain."
     if anomaly.name == "stuck before":
         return "No probe showed which one."
     if anomaly.name == "stuck" and trial.outage and not trial.outage.is_proven:
@@ -213,8 +227,8 @@ def _details(anomaly: Anomaly, case: Case) -> list[str]:
         return [trial.outage.what]
     if trial.scenario_output is not None and anomaly.name == "scenario fails":
         return [f"{_how_sent(trial)}. The scenario went on, and ended with:", *trial.scenario_output]
-    if anomaly.name == "refused":
-        return ["A client does not repeat a request after that status. It would after 409."]
+    if anomaly.name in _ADVICE:
+        return list(_ADVICE[anomaly.name])
     # A row less than after two requests looks like a correct retry, unless we show what was doubled.
     for once in case.fits if anomaly.ending is Ending.TWICE and anomaly.name != "doubtful rows" else ():
         if once.ending is Ending.USUAL:

@@ -6,7 +6,7 @@ Each has these steps:
    Take a new copy of the scenario up to the request that the trial names.
 2. Send that request into the fault. After an error, the client tries again. In a race, the message is held while a
    second request runs (`injection.py`).
-3. Wait for the work (`late_work.py`).
+3. Wait for the work (`late_work.py`), and for the end of each two-phase commit (`branches.py`).
 4. If all is as usual, let the scenario go on, so that its own assertions count.
 5. Send probes until every replica works again (`probes.py`). If that fails, `Recovery` restarts the programs.
 6. Take more samples, if the changes look wrong or later ones might (`resampling.py`).
@@ -150,8 +150,10 @@ class Trials:
             await self._prepare(fault, steps, race)
             async with self._sampler.copies_at(steps, race) as copies:
                 await self._inject(fault, trial, copies, known_causes)
+            await self._end_branches(trial, known_causes)
             if needs_probes(trial, self._judge) and not trial.missed:
                 await self._probe(trial, known_causes)
+                await self._end_branches(trial, known_causes)  # A probe may have met a dead connection.
         except _Impossible as error:
             trial.missed = str(error)
         except Diverged as error:
@@ -161,7 +163,7 @@ class Trials:
         self._note_unsettled_work(trial, self.client.ids - earlier_ids)
         await self._check_scenario_failure(trial, steps)
         await self._rule_out_timers(trial)
-        if not (trial.missed or trial.outage or self._is_broken):
+        if not (trial.missed or trial.outage or trial.in_doubt or self._is_broken):
             await Resampler(self._sampler, self._renew_programs).after(trial, steps, self._orders(steps, race))
             await self._sample_restart(fault, trial)
         return trial
@@ -249,6 +251,14 @@ class Trials:
         if trial.pending or symptom:
             await self._sampler.backlog.reset()
         return symptom
+
+    async def _end_branches(self, trial: Trial, known_causes: set[str]) -> None:
+        """Leave no prepared branch to the next trial. MariaDB keeps one for its connection until that is closed."""
+        branches = self._sampler.branches
+        await branches.wait(trial, known_causes)
+        if not await branches.clean_up(trial):
+            await self.recovery.restart_programs()
+            self._is_broken |= not await branches.clean_up(trial)
 
     async def _check_scenario_failure(self, trial: Trial, steps: list[Step]) -> None:
         """Drop a failure of the scenario that needs no fault, but only our extra requests or our wait."""

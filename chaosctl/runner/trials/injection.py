@@ -52,6 +52,7 @@ class Injection:
         application, trial = self._sampler.application, self.trial
         await self._client.wait_for_quiet()
         await self._sampler.watcher.begin({request.key for request in self._requests})
+        await self._sampler.branches.begin()
         self.known_ids = {trace.id for trace in application.traces}
         self._complete_ids = {trace.id for trace in application.traces if trace.outcome is not None}
         self.since_ns = self._clock.now_ns()
@@ -71,7 +72,7 @@ class Injection:
         """Read the changes and the effects, and return what the judge finds wrong with them."""
         sampler, trial = self._sampler, self.trial
         trial.changes = sampler.redactor.redact(await sampler.watcher.read())
-        trial.unread = sampler.watcher.error
+        trial.unread = sampler.watcher.error or sampler.branches.error
         trial.answers += map(sampler.answer_of, self.replies[len(trial.answers) :])
         damaged = [each for each in sampler.application.traces if each.is_incomplete and each.id in self._complete_ids]
         trial.traces = [
@@ -127,11 +128,14 @@ class Injection:
         await self._client.wait_for_restarts()
         before = judge.scope([step.name]).own(self.trial.changes)
         self.replies.append(await self._client.send(self._requests[0], replica=len(self.replies)))
+        is_undecided = bool(
+            await self._sampler.branches.read()
+        )  # The retry may wait for a lock, and take effect later.
         symptom = await self.read()
         after = judge.scope([step.name]).own(self.trial.changes)
         before, after = ([each for each in side if not each.expires] for side in (before, after))
         # Samples exist only for once and twice, so the effect of a further retry could not be judged.
-        would_repeat_effect = after != before and not step.is_idempotent
+        would_repeat_effect = (after != before or is_undecided) and not step.is_idempotent
         is_done = (after and not symptom) or not judge.has_failed(step.name, self.trial.answers[-1])
         self.may_retry = not (is_done or would_repeat_effect)
 

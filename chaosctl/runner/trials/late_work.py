@@ -64,11 +64,12 @@ class LateWork:
         sampler, trial = self._sampler, self._trial
         await self._retry_if_due()
         await sampler.client.wait_for_quiet(max(step.quiet_ns for step in self._injection.steps))
+        await sampler.branches.wait(trial, self._known_causes)
         backlog = await sampler.backlog.read()  # First: work that ends between two queries then shows in one.
         self._symptom = symptom = await self._injection.read()
         backlog |= dict.fromkeys([] if self._expect.pending else sampler.judge.unfinished_jobs(trial, symptom), 1)
         trial.pending = trial.unread or next(self._signs_of_pending_work(backlog), "")
-        if not symptom and not trial.pending:
+        if trial.in_doubt or not (symptom or trial.pending):
             return None
 
         self._cause = f"{suspect_of(trial, symptom, sampler.judge.warm_up).cause}, " if symptom else ""

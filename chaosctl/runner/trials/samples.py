@@ -23,6 +23,7 @@ from chaosctl.runner.application.queries import Backlog
 from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.application.waiting import Unfinished, wait_for_work
+from chaosctl.runner.trials.branches import Branches
 from chaosctl.runner.trials.changes import ChangeWatcher
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.playback import Diverged, Playback, Scenario, Step
@@ -91,6 +92,7 @@ class Sampler:
         experiment = self.application.experiment
         self.judge = Judge(WarmUp(), experiment.expect.ignore)
         self.backlog = Backlog(self.application.queries, is_declared=bool(experiment.expect.pending))
+        self.branches = Branches(self.application, self.client, self.judge.warm_up)
         self.scenarios = [Scenario(operation) for operation in experiment.system.operations()]
         if experiment.workload.scenario:
             self.scenarios.append(Scenario(None))

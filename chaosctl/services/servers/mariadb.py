@@ -127,6 +127,27 @@ class MariaDb(SqlSystem):
         connection.encoding = LENIENT_UTF8.name
         return connection
 
+    def prepared_branches(self, connection: "Connection[Any]") -> list[str]:
+        """Return each ID as a statement names it. Its two parts may have any bytes."""
+        connection.use_unicode = False
+        with connection.cursor() as cursor:
+            cursor.execute("XA RECOVER")
+            rows = cursor.fetchall()
+        connection.use_unicode = True
+        return [f"X'{xid[:split].hex()}', X'{xid[split:].hex()}', {format_id}" for format_id, split, _, xid in rows]
+
+    def roll_back_branches(self, connection: "Connection[Any]") -> None:
+        """The server refuses that as long as the connection that has prepared a branch is open."""
+        connection.autocommit(value=True)
+        for xid in self.prepared_branches(connection):
+            with suppress(connection.Error):
+                connection.query(f"XA ROLLBACK {xid}")
+        connection.autocommit(value=False)
+
+    def avoid_prepared_locks(self, connection: "Connection[Any]") -> None:
+        """At SERIALIZABLE, even a plain SELECT waits for locks."""
+        connection.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+
     def _log_in(self, login: Login) -> "Connection[Any]":
         import pymysql  # noqa: PLC0415 - an optional dependency.
 

@@ -13,6 +13,7 @@ K. Kingsbury, "Jepsen: PostgreSQL 12.3" (2020): REPEATABLE READ is snapshot isol
 import json
 import random
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, ClassVar, Literal
 from weakref import WeakKeyDictionary
@@ -31,7 +32,7 @@ from chaosctl.services.servers.postgresql_failover import (
     ReplicationState,
     query_state,
 )
-from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, MicroOperation, SqlSystem, WriteKind
+from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, MicroOperation, SqlSystem, WriteKind, select_column
 from chaosctl.services.servers.system import Refused, SystemOptions
 from chaosctl.services.servers.tables import PostgreSqlScanner
 from chaosctl.support.errors import RunError
@@ -232,6 +233,26 @@ class PostgreSql(SqlSystem):
                 )
         accept_all_values(connection)
         return connection
+
+    def prepared_branches(self, connection: "Connection") -> list[str]:
+        return select_column(connection, "SELECT transaction::text FROM pg_prepared_xacts")
+
+    def roll_back_branches(self, connection: "Connection") -> None:
+        """Only its owner may end a branch, and only in its database."""
+        from psycopg.sql import SQL, Identifier  # noqa: PLC0415 - an optional dependency.
+
+        rows = select_column(connection, "SELECT ARRAY[gid, owner::text, database::text] FROM pg_prepared_xacts")
+        for gid, owner, database in rows:
+            with suppress(connection.Error), self.connect_for_tables(self._reader_login, database) as other:
+                other.autocommit = True
+                other.execute(SQL("SET ROLE {}").format(Identifier(owner)))
+                other.execute(SQL("ROLLBACK PREPARED {}").format(gid))
+
+    def avoid_prepared_locks(self, connection: "Connection") -> None:
+        """Only the lock of LOCK TABLE, TRUNCATE and the like stops a reader. That of a branch has no process."""
+        locks = "SELECT 1 FROM pg_locks WHERE pid IS NULL AND locktype = 'relation' AND mode = 'AccessExclusiveLock'"
+        if select_column(connection, locks):
+            raise Refused("a prepared transaction has locked a whole table.")
 
     def txn(self, client: "Connection", micro_operations: list[MicroOperation]) -> list[MicroOperation]:
         """Run a transaction. With `reads = "every-node"`, a read-only one runs on the local server."""

@@ -69,6 +69,12 @@ class BacklogQuery(msgspec.Struct, frozen=True, tag="backlog"):
     """All queues of a broker, or whatever may serve as one. Its one value is their sizes by name."""
 
 
+class BranchesQuery(msgspec.Struct, frozen=True, tag="branches"):
+    """The IDs of the prepared branches of two-phase commits. With `roll_back`, those that remain after a rollback."""
+
+    roll_back: bool = False
+
+
 class SqliteQuery(msgspec.Struct, frozen=True, tag="sqlite"):
     """The paths of the SQLite files of a program that were written since a time, in seconds since 1970."""
 
@@ -77,7 +83,17 @@ class SqliteQuery(msgspec.Struct, frozen=True, tag="sqlite"):
     """The result of an earlier query, to spare another search."""
 
 
-Query = SqlQuery | RedisQuery | QueueQuery | HttpQuery | CommandQuery | TablesQuery | BacklogQuery | SqliteQuery
+Query = (
+    SqlQuery
+    | RedisQuery
+    | QueueQuery
+    | HttpQuery
+    | CommandQuery
+    | TablesQuery
+    | BacklogQuery
+    | BranchesQuery
+    | SqliteQuery
+)
 
 
 def query_of(table: "QueryTable") -> Query:

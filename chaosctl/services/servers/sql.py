@@ -10,8 +10,8 @@ List-append is the default workload. A list reveals the order of its writes, so 
 (K. Kingsbury, P. Alvaro, "Elle", VLDB 2020).
 """
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Any, ClassVar, Literal, TypeVar
 
@@ -19,9 +19,9 @@ from msgspec.structs import replace
 
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.servers.queries import SqlQuery, TablesQuery
+from chaosctl.services.servers.queries import BranchesQuery, SqlQuery, TablesQuery
 from chaosctl.services.servers.system import Refused, System
-from chaosctl.services.servers.tables import Scanner, TableReader, TablesReading
+from chaosctl.services.servers.tables import Scanner, TableReader
 from chaosctl.support.masking import expand
 
 T = TypeVar("T")
@@ -46,7 +46,7 @@ class SqlSystem(System):
     """A server with transactions. The table `objects` holds lists or registers, and `elements` holds a set."""
 
     workloads: ClassVar[tuple[str, ...]] = ("txn-list-append", "txn-rw-register", "g-set")
-    queries = ("sql", "tables")
+    queries = ("sql", "tables", "branches")
     scanner: ClassVar[type[Scanner]]
     upserts: ClassVar[dict[WriteKind, str]]
     """The server's statements that extend an object and that overwrite it. Both take the key and a text."""
@@ -76,17 +76,35 @@ class SqlSystem(System):
         """Return all elements of the set."""
         return self._transact(client, _read_elements)
 
-    def query(self, client: DbConnection, query: SqlQuery | TablesQuery) -> list[object]:
-        if isinstance(query, TablesQuery):
-            return [self._read_tables(client, query.after)]
-        return _select_column(client, query.sql)
+    def query(self, client: DbConnection, query: SqlQuery | TablesQuery | BranchesQuery) -> list[object]:
+        if isinstance(query, SqlQuery):
+            self.avoid_prepared_locks(client)
+            return select_column(client, query.sql)
+        with self._reader(client) as connection:
+            if isinstance(query, TablesQuery):
+                self.avoid_prepared_locks(connection)
+                return [self._table_reader.read(connection, query.after)]
+            if query.roll_back:
+                self.roll_back_branches(connection)
+            return list(self.prepared_branches(connection))
 
-    def _read_tables(self, client: DbConnection, after: str) -> TablesReading:
+    def prepared_branches(self, connection: DbConnection) -> list[str]:
+        """Return the IDs of the branches that wait for the second phase of a two-phase commit."""
+        raise NotImplementedError
+
+    def roll_back_branches(self, connection: DbConnection) -> None:
+        """Roll those back, as far as the server allows."""
+        raise NotImplementedError
+
+    def avoid_prepared_locks(self, connection: DbConnection) -> None:
+        """Keep the next read from waiting for such a branch, which may never end. Raises Refused if it would."""
+
+    @contextmanager
+    def _reader(self, client: DbConnection) -> Iterator[DbConnection]:
         connection, self._reader_connection = self._reader_connection, None  # After an error, the next one is new.
         connection = connection or self._connect_reader(client)
-        reading = self._table_reader.read(connection, after)
+        yield connection
         self._reader_connection = connection
-        return reading
 
     def _connect_reader(self, client: DbConnection) -> DbConnection:
         """Log in as a user who sees all rows, if the server admits one. Otherwise, as the application does."""
@@ -138,7 +156,8 @@ class SqlSystem(System):
         return answer
 
 
-def _select_column(client: DbConnection, statement: str) -> list[object]:
+def select_column(client: DbConnection, statement: str) -> list[Any]:
+    """Return the values of a query, which runs in a transaction of its own."""
     with client.cursor() as cursor:
         cursor.execute(statement)
         rows = cursor.fetchall() if len(cursor.description or ()) == 1 else None

@@ -16,6 +16,11 @@ UNREAD_REQUEST = "unread request"
 UNREAD_PUSH = "unread message"
 """The labels of what a client sends, and of what a server sends unasked, in a protocol that we cannot read."""
 
+BRANCH_PREPARES = ("PREPARE TRANSACTION", "XA PREPARE")
+BRANCH_COMMITS = ("COMMIT PREPARED", "XA COMMIT")
+BRANCH_ENDS = (*BRANCH_COMMITS, "ROLLBACK PREPARED", "XA ROLLBACK")
+"""The two phases of a *branch*: one server's part of a two-phase commit. In PostgreSQL's words, and in MariaDB's."""
+
 MAX_BODY_BYTES = 64 * 1024
 MAX_NAME_LENGTH = 60
 MAX_LISTED_LABELS = 4
@@ -50,6 +55,10 @@ class AnswerKind(StrEnum):
 def asked_label(label: str) -> str:
     """Return the label of the request that a message answers, or else its own."""
     return re.sub(f"^({'|'.join(AnswerKind)}) ", "", label)
+
+
+def prepares_branch(label: str) -> bool:
+    return any(statement.startswith(BRANCH_PREPARES) for statement in label.split("; "))
 
 
 class Meaning(msgspec.Struct, frozen=True):

@@ -211,8 +211,8 @@ class PostgreSqlParser:
 
 
 def _outcome_of(request: Request, message_type: int, tag: bytes) -> AnswerKind:
-    # The COMMIT of a failed transaction gets no error, only this tag.
-    is_failed_commit = tag == b"ROLLBACK\0" and request.meaning.label.startswith("COMMIT")
+    # The COMMIT or PREPARE TRANSACTION of a failed transaction gets no error, only this tag.
+    is_failed_commit = tag == b"ROLLBACK\0" and request.meaning.label.startswith(("COMMIT", "PREPARE"))
     if message_type == ERROR or is_failed_commit:
         return AnswerKind.ERROR
     return AnswerKind.EMPTY if tag.endswith(b" 0\0") else AnswerKind.OK

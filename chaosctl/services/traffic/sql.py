@@ -14,7 +14,7 @@ from functools import lru_cache
 from itertools import chain, pairwise
 from typing import NamedTuple
 
-from chaosctl.services.traffic.labels import MAX_NAME_LENGTH, LabelList, Meaning
+from chaosctl.services.traffic.labels import BRANCH_ENDS, BRANCH_PREPARES, MAX_NAME_LENGTH, LabelList, Meaning
 
 # ruff: noqa: SIM905 - a list of words would take a line for each.
 
@@ -90,11 +90,15 @@ _ROW_WRITE_VERBS = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
 _WRITE_VERBS_WITH_TARGET = _ROW_WRITE_VERBS | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
 
 # The label of these is only the verb, or empty.
-_OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD XA".split())
+_OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD".split())
 _NON_WRITING_VERBS = frozenset(
     "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
 )
 _UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
+
+# The labels of two-phase commit, by the first two words. `TransactionTracker` knows what they do.
+_TWO_PHASE_LABELS = {label: label for label in (*BRANCH_PREPARES, *BRANCH_ENDS, "XA END", "XA RECOVER")}
+_TWO_PHASE_LABELS |= {"XA START": "BEGIN", "XA BEGIN": "BEGIN"}
 
 
 def _describe_statement(tokens: list[str]) -> Statement:
@@ -121,8 +125,8 @@ def _describe_label_and_writes(tokens: list[str], words: list[str]) -> Statement
         return _describe_writes(tokens, [0])
     if verb == "ROLLBACK" and "TO" in words:
         return Statement("ROLLBACK TO SAVEPOINT")
-    if words[:2] in (["PREPARE", "TRANSACTION"], ["COMMIT", "PREPARED"]):
-        return Statement(" ".join(words[:2]), may_write=True)
+    if label := _TWO_PHASE_LABELS.get(" ".join(words[:2])):
+        return Statement("COMMIT" if words[-2:] == ["ONE", "PHASE"] else label)
     return _describe_by_verb(verb)
 
 
@@ -300,6 +304,9 @@ class TransactionTracker:
         COMMIT                    COMMIT (INSERT orders)   yes
         DELETE FROM jobs ...      DELETE jobs              yes, because no transaction is open
 
+    A two-phase commit has two lasting steps: `XA PREPARE (INSERT orders)`, and then `XA COMMIT` or `XA ROLLBACK`. The
+    second lists no writes, because any connection may send it, and its label must not depend on which one does.
+
     The proxy must know a label before it forwards the request, so it cannot wait for the server to say whether a
     transaction is open. The tracker predicts that from the statements. The prediction can be wrong, for example when
     the server rolls back after a deadlock. So the parsers correct it with the status in the server's answers.
@@ -311,6 +318,7 @@ class TransactionTracker:
         self._is_open = False
         self._writes = LabelList()
         self._transaction_number = 0
+        self._prepared_number = 0  # That of the branch which this connection has prepared and not ended, if any.
 
     def execute(self, statements: Iterable[Statement]) -> Meaning:
         """Return the meaning of a request with these statements."""
@@ -318,18 +326,20 @@ class TransactionTracker:
             # All requests of a transaction share one number, which links a COMMIT to the request IDs in its writes.
             self._transaction_number += 1
         request_labels = LabelList()
+        exchange = self._transaction_number
         commits = locks = False
         reads: frozenset[str] = frozenset()
         writes: frozenset[str] = frozenset()
         for statement in statements:
             meaning = self._execute_one(statement)
             request_labels.add(meaning.label)
+            exchange = meaning.exchange or exchange
             commits |= meaning.commits
             reads |= statement.reads
             writes |= statement.writes
             locks |= statement.locks
         label = "; ".join(request_labels.labels)
-        return Meaning(label, self._transaction_number, commits, reads=reads, writes=writes, locks=locks)
+        return Meaning(label, exchange, commits, reads=reads, writes=writes, locks=locks)
 
     def set_status(self, *, is_open: bool) -> None:
         """Note whether a transaction is open after all requests so far."""
@@ -339,6 +349,8 @@ class TransactionTracker:
 
     def _execute_one(self, statement: Statement) -> Meaning:
         label = statement.label
+        if label in BRANCH_PREPARES or label in BRANCH_ENDS:
+            return self._execute_phase(label)
         if label in ("COMMIT", "ROLLBACK"):
             writes = self._writes
             self.set_status(is_open=False)
@@ -349,3 +361,14 @@ class TransactionTracker:
         if statement.may_write and self._is_open:
             self._writes.add(label)
         return Meaning(label, commits=statement.may_write and not self._is_open)
+
+    def _execute_phase(self, label: str) -> Meaning:
+        writes = self._writes
+        self.set_status(is_open=False)
+        if label in BRANCH_PREPARES:
+            self._prepared_number = self._transaction_number
+            return Meaning(writes.label_for(label), commits=True)
+        if writes.labels:  # XA ROLLBACK also ends a branch that was never prepared.
+            return Meaning(writes.label_for(label))
+        exchange, self._prepared_number = self._prepared_number, 0
+        return Meaning(label, exchange, commits=True)

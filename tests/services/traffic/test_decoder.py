@@ -15,6 +15,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from chaosctl.services.traffic import sql
 from chaosctl.services.traffic.decoder import Decoder
 from chaosctl.services.traffic.ids import FollowedIds
 from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES, Frame
@@ -292,6 +293,27 @@ def test_a_mail_has_its_accepted_recipients_and_its_decoded_text() -> None:
 def test_a_request_has_the_start_of_its_body(rest: bytes, body: bytes) -> None:
     (frame,) = decode("http", [client_sends(b"POST / HTTP/1.1\r\nHost: a\r\n" + rest)])
     assert frame.body == body
+
+
+@pytest.mark.parametrize(
+    ("queries", "lasting"),
+    [
+        (
+            "BEGIN|UPDATE a|PREPARE TRANSACTION 'x'|COMMIT PREPARED 'x'",
+            "PREPARE TRANSACTION (UPDATE a)|COMMIT PREPARED",
+        ),
+        ("BEGIN|ROLLBACK|rollback prepared 'x'|BEGIN|COMMIT", "ROLLBACK PREPARED"),
+        ("XA BEGIN 'x'|UPDATE a|XA END 'x'|XA PREPARE 'x'|XA COMMIT 'x'", "XA PREPARE (UPDATE a)|XA COMMIT"),
+        ("XA START X'0a','b',1|UPDATE a|XA PREPARE X'0a'|XA ROLLBACK X'0a'", "XA PREPARE (UPDATE a)|XA ROLLBACK"),
+        ("XA START 'x'|UPDATE a|XA END 'x'|XA COMMIT 'x' ONE PHASE", "COMMIT (UPDATE a)"),
+        ("XA START 'x'|UPDATE a|XA END 'x'|XA ROLLBACK 'x'|XA RECOVER|XA COMMIT 'y'", "XA COMMIT"),
+    ],
+)
+def test_both_phases_of_a_branch_are_lasting_steps_of_one_exchange(queries: str, lasting: str) -> None:
+    tracker, dialect = sql.TransactionTracker(), sql.MARIADB if "XA" in queries else sql.POSTGRESQL
+    meanings = [tracker.execute(sql.scan(query.encode(), dialect)) for query in queries.split("|")]
+    assert [each.label for each in meanings if each.commits] == lasting.split("|")
+    assert len({each.exchange for each in meanings if each.commits}) == 1
 
 
 def test_mariadb_has_its_own_quotes() -> None:
