@@ -59,6 +59,10 @@ class Change(Record, kw_only=True):
     """The old and the new value of each column or JSON path that differs."""
     traits: dict[str, str] = {}
     """What the cells leave out, such as which row it is (`analysis/trials/traits.py`)."""
+    passed: dict[str, list[Cell]] = {}
+    """The values that a cell was seen to have between those two."""
+    stage: int = 0
+    """The number of the reading that first showed the change."""
     is_foreign: bool = False
     """Whether the row has the ID of an earlier request, and not that of this one."""
     is_settled: bool = False
@@ -108,6 +112,8 @@ class Sample(Record, kw_only=True):
     changes: list[Change] = []
     first_changes: list[Change] = []
     """For two different requests: the changes of the first alone."""
+    has_stages: bool = False
+    """Whether the servers were read between each two commits."""
     begins_series: bool = False
     """Whether the programs were restarted for it, because a sample had differed after a fault."""
 
@@ -166,6 +172,8 @@ class KnownRequest(Record, kw_only=True):
     is_idempotent: bool = False
     is_async: bool = False
     """Whether some of its work comes after its answer, or from a worker."""
+    outcome: str = ""
+    """For a request of the scenario: the entry of `[expect.outcomes]` that its first sample has."""
     has_outcomes: bool = False
     """Whether `[expect.outcomes]` lets it end in several ways. Only its effects are compared then."""
     messages: list[UsualMessage] = []
@@ -230,6 +238,7 @@ class WarmUp(Record, kw_only=True):
     idle_changes: list[Change] = []
     contracts: dict[str, Contract] = {}
     effects: dict[str, KnownEffect] = {}
+    outcomes: dict[str, list[str]] = {}
     tables: list[str] = []
     """Those that are read."""
     too_large: list[str] = []

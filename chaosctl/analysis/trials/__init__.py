@@ -8,7 +8,10 @@ violations of it in 12 shops.
                 views.py          the ways to compare one value
                 comparison.py     chooses a view for each, from the samples
                 normal.py         which changes belong to a request, and why the others do not
+                states.py         the words for done, unfinished and given up
     checking    endings.py        the ways in which a trial may end, and the closest of them
+                undone.py         the endings in which a transaction gives up
+                aborts.py         what such a transaction may leave
                 excuses.py        the differences that are right, and those that only the user can judge
                 traits.py         which row a change has hit, the order in an array, and times within texts
                 checks.py         one check for each property. It returns an *anomaly*.

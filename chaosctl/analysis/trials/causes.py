@@ -83,6 +83,8 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
         cause = key = Cause(f"stuck after {what}")
     elif symptom.kind == "scenario fails":  # It has no subjects that could tell two bugs apart.
         cause = key = Cause(f"{key.name} after a {'race' if trial.race else f'fault{_link(trial, warm_up)}'}")
+    elif symptom.remains:  # An answer allows exactly one ending.
+        cause = key = Cause(f"{request}, undone with {symptom.remains}")
     elif symptom.kind in _SHARED_CAUSES:
         cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
     return Suspect(

@@ -7,12 +7,16 @@ from typing import Literal, NamedTuple
 from chaosctl.analysis.history.effects import Contract
 from chaosctl.analysis.history.trials import Answer, Change, Moment, TracedId
 from chaosctl.analysis.trials.comparison import Kind, Mismatch, by_kind, cells_at
+from chaosctl.analysis.trials.differences import cell_text
 from chaosctl.analysis.trials.endings import Case, Ending
 from chaosctl.analysis.trials.normal import is_among, is_like
 from chaosctl.analysis.trials.traits import disturbed_traits, lost_traits
+from chaosctl.analysis.trials.undone import effects_in
 
 RETRY_STATUSES = ("408", "409", "423", "425", "429")
 """These ask the client to try again: timeout, conflict, locked, too early, too many requests."""
+
+_WITH_WORK = (Ending.USUAL, Ending.TWICE, Ending.SERIAL, Ending.ONE_UNDONE)
 
 Name = Literal[
     "no timeout",
@@ -29,6 +33,10 @@ Name = Literal[
     "no samples",
     "too much",
     "too little",
+    "unfinished",
+    "not undone",
+    "doubtful abort",
+    "unknown outcome",
     "doubtful rows",
     "unusual count",
     "unusual trait",
@@ -69,7 +77,7 @@ def find_anomalies(case: Case) -> Iterator[Anomaly]:
     if trial.in_doubt:  # Its data is undecided, and its locks may stop any request.
         groups = [[ends_its_branches]]
     elif trial.answers and not (trial.missed or trial.fault.get("burst")):  # A burst tests only the recovery.
-        own_work: list[Check] = [has_declared_effects, ends_like_a_sample]
+        own_work: list[Check] = [has_declared_effects, has_declared_outcome, ends_like_a_sample]
         if trial.race and len(trial.answers) == 2:
             own_work += [keeps_values_apart, hides_deadlocks, refuses_no_valid_request, has_one_winner]
             own_work += [keeps_answers_apart, answers_like_an_order]
@@ -177,15 +185,31 @@ def _wrong_effects(trace: TracedId, contract: Contract) -> Anomaly | None:
     )
 
 
+def has_declared_outcome(case: Case) -> Anomaly | None:
+    """The effects of a scenario's request are those of one outcome per attempt, or as in a sample."""
+    if case.outcomes is not None or any(not (fit.abort or fit.rows.changes) for fit in case.fits):
+        return None
+    counts = effects_in(case.trial.changes)
+    found = ", ".join(f"{count} x {name}" for name, count in sorted(counts.items()))
+    subjects = sorted(counts or case.normal.warm_up.outcomes[case.request.outcome])
+    return Anomaly("unknown outcome", subjects, {"effects": found or "no effect"})
+
+
 def ends_like_a_sample(case: Case) -> Anomaly | None:
     """The changes are those of one ending."""
     if not case.fits:
         return None if case.has_outcomes else Anomaly("no samples")
-    ending, usual, wrong, _doubtful, _remarks = case.fits[0]
+    ending, usual, wrong, _doubtful, _remarks, abort = case.fits[0]
     if not wrong.changes:
         return None
     surplus = by_kind(wrong.surplus)
     is_more = all(_is_more(surplus[kind], missing, case) for kind, missing in by_kind(wrong.missing).items())
+    for row in wrong.surplus if is_more or abort else ():
+        for path in case.unfinished(row):
+            state = f"{row.table}.{path} stays {cell_text(row, path)}"
+            return Anomaly("unfinished", facts={"state": state}, rows=wrong, usual=usual, ending=ending)
+    if abort:
+        return Anomaly("not undone", facts={"left": abort.name}, rows=wrong, usual=usual, ending=ending)
     return Anomaly("too much" if is_more else "too little", rows=wrong, usual=usual, ending=ending)
 
 
@@ -216,7 +240,11 @@ def does_what_it_claims(case: Case) -> Anomaly | None:
 
 def undoes_what_it_refuses(case: Case) -> Anomaly | None:
     """A refusal that no sample explains tells the client that nothing has happened."""
-    if not (case.fits and case.found) or case.fits[0].ending not in (Ending.USUAL, Ending.TWICE, Ending.SERIAL):
+    if (
+        not (case.fits and case.found)
+        or case.fits[0].ending not in _WITH_WORK
+        or (case.trial.race and case.fits[0].abort)
+    ):
         return None
     answers = case.trial.answers
     if case.trial.race:
@@ -231,7 +259,14 @@ def leaves_no_doubt(case: Case) -> Anomaly | None:
     """No change is one that only the user can judge."""
     if not case.fits or not case.fits[0].doubtful.changes:
         return None
-    return Anomaly("doubtful rows", rows=case.fits[0].doubtful, usual=case.fits[0].usual, ending=case.fits[0].ending)
+    fit = case.fits[0]
+    if fit.abort is None:
+        return Anomaly("doubtful rows", rows=fit.doubtful, usual=fit.usual, ending=fit.ending)
+    if fit.wrong.changes:  # No answer could make this ending right.
+        return None
+    return Anomaly(
+        "doubtful abort", facts={"remains": fit.abort.name}, rows=fit.doubtful, usual=fit.usual, ending=fit.ending
+    )
 
 
 def has_usual_counts(case: Case) -> Anomaly | None:

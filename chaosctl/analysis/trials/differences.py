@@ -49,7 +49,7 @@ def difference_at(path: str, rows: Mismatch, comparison: Comparison) -> Differen
     """Return the line for one path of rows of one kind."""
     table = rows.surplus[0].table
     name = f"{table}.{path}"
-    found, usual = (_short(", ".join(sorted(_cell_text(change, path) for change in side))) for side in rows)
+    found, usual = (_short(", ".join(sorted(cell_text(change, path) for change in side))) for side in rows)
     ours, theirs = ([each for each in side if isinstance(each, Step)] for side in _seen_at(path, rows, comparison))
     if len(ours) + len(theirs) == len(rows.changes):
         sentence = f"{_moves(ours, 'rose', 'fell')}. {{}}, it {_moves(theirs, 'rises', 'falls')}."
@@ -98,7 +98,7 @@ def _count_text(count: int, examples: list[Change], comparison: Comparison) -> s
         for path, (_old, new) in example.cells.items():
             is_random = (kind, path) in comparison.views and not comparison.is_whole(kind, path)
             if not is_random and DIGEST_MARK not in str(new):
-                cells.append(f"{path} {_cell_text(example, path)}".removeprefix(f"{CALL_LABEL} "))
+                cells.append(f"{path} {cell_text(example, path)}".removeprefix(f"{CALL_LABEL} "))
     return _short(f"{count} ({', '.join(cells)})") if cells else str(count)
 
 
@@ -114,7 +114,7 @@ def _moves(steps: list[Step], up: str, down: str) -> str:
     return _short(" and ".join(f"{down if size < 0 else up} by {abs(size):.12g}" for (size,) in sorted(steps)))
 
 
-def _cell_text(change: Change, path: str) -> str:
+def cell_text(change: Change, path: str) -> str:
     if path not in change.cells:
         return "NULL" if change.verb == "new" else "unchanged"
     old, new = change.cells[path]

@@ -18,7 +18,7 @@ from chaosctl.analysis.history.files.exploration import ApplicationExploration, 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.trials import KnownRequest, WarmUp
 from chaosctl.analysis.trials.accounting import Account
-from chaosctl.analysis.trials.findings import findings_of
+from chaosctl.analysis.trials.findings import count_endings, findings_of
 from chaosctl.analysis.trials.holds import not_outlasted
 from chaosctl.analysis.trials.judge import Judgement, judge_trials
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
@@ -69,6 +69,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         requests=requests,
         planned=len(search.plan) - len(_replaced(search)),
         tried=tried,
+        endings=count_endings(judgements, warm_up, expect.accept),
         findings=findings,
         accepted=list(_accepted_lines(expect.accept, accepted)),
         remarks=[*search.remarks, *_remarks(judgements)],
@@ -94,7 +95,7 @@ def _decide(
     if doubts:
         return "unknown", doubts[0]
     exception = f", except {accepted} with an accepted finding" if accepted else ""
-    return "pass", f"All {count_text(tried, 'trial')} ended in a way that is possible without a fault{exception}."
+    return "pass", f"All {count_text(tried, 'trial')} ended as without a fault, or were undone{exception}."
 
 
 def _other_checks(run: StoredRun, judgements: list[Judgement]) -> Iterator[CheckResult]:
@@ -123,9 +124,9 @@ def _accepted_lines(accept: Mapping[str, str], counts: Counter[str]) -> Iterator
 
 def _remarks(judgements: Iterable[Judgement]) -> list[str]:
     requests: defaultdict[str, set[str]] = defaultdict(set)
-    for trial, _symptoms, remarks in judgements:
-        for remark in remarks:
-            requests[remark].add(trial.requests[0])
+    for judgement in judgements:
+        for remark in judgement.remarks:
+            requests[remark].add(judgement.trial.requests[0])
     return [f"{', '.join(sorted(names))}: {remark}." for remark, names in sorted(requests.items())]
 
 

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.exploration import Finding, Search
+from chaosctl.analysis.history.trials import WarmUp
 from chaosctl.analysis.trials.causes import Cause, Suspect, group_by_cause, keys_of, open_suspect, suspect_of
 from chaosctl.analysis.trials.judge import Judge, Judgement
 
@@ -41,6 +42,15 @@ def findings_of(
     groups = group_by_cause(suspect for suspect in shown if not suspect.key.accepted_as(accept))
     findings = [_finding(cause, group, repeated, search) for cause, group in groups.items()]
     return sorted(findings, key=lambda finding: finding.verdict != "fail"), accepted
+
+
+def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Collection[str]) -> dict[str, int]:
+    """Return how many trials were done, undone or neither. An abort is "unclear" until the user has answered."""
+    counts = Counter(done=0, undone=0, neither=0)
+    for each in (each for each in judgements if each.ending):
+        is_answered = each.ending == "unclear" and not open_suspect(each, warm_up, accept)
+        counts["undone" if is_answered else each.ending] += 1
+    return dict(counts)
 
 
 def _suspect(judgement: Judgement, judge: Judge, accept: Collection[str]) -> Suspect | None:
@@ -107,4 +117,4 @@ def _rows(suspect: Suspect) -> list[tuple[str, str, str]]:
     when = "in the race" if "race" in suspect.fault else "with the fault"
     heading = "", "afterwards" if symptom.kind == "stays wrong" else when, symptom.reference.lower()
     rows = [(each.name, each.found, each.usual) for each in symptom.differences[:MAX_ROWS]]
-    return [heading, *rows] if rows else []
+    return [heading, *rows] if rows and not symptom.remains else []

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,10 +19,12 @@ from chaosctl.analysis.history.trials import (
     WarmedUp,
     WarmUp,
 )
-from chaosctl.analysis.trials.checks import find_anomalies, serves_later_requests
-from chaosctl.analysis.trials.endings import Case
+from chaosctl.analysis.trials.checks import find_anomalies, has_declared_outcome, serves_later_requests
+from chaosctl.analysis.trials.endings import Case, Ending
 from chaosctl.analysis.trials.normal import Normal, is_among
 from chaosctl.analysis.trials.symptoms import Symptom, symptom_of
+
+TrialEnding = Literal["done", "undone", "neither", "unclear", ""]
 
 
 class Judgement(NamedTuple):
@@ -31,6 +33,8 @@ class Judgement(NamedTuple):
     trial: Trial
     symptoms: list[Symptom]
     remarks: list[str]
+    ending: TrialEnding = ""
+    """Empty if its changes were not compared. Only the user can tell whether an "unclear" one is undone."""
 
     @property
     def symptom(self) -> Symptom | None:
@@ -46,7 +50,19 @@ class Judge(Normal):
         if trial.outage or trial.hung_s:  # The work of a program that is stuck is late, of course.
             symptoms = [each for each in symptoms if not (each.may_heal and (each.doubt or trial.hung_s))]
         symptoms.sort(key=lambda symptom: (bool(symptom.doubt), symptom.is_question))
-        return Judgement(trial, symptoms, [] if symptoms or trial.missed else list(_remarks(case)))
+        return Judgement(trial, symptoms, [] if symptoms or trial.missed else list(_remarks(case)), _ending(case))
+
+    def is_unfinished(self, trial: Trial) -> bool:
+        """Return whether a row is in a state such as "trying", which recovery may still end."""
+        case = Case(trial, self)
+        return any(case.unfinished(row) for fit in case.fits[:1] for row in fit.wrong.surplus)
+
+    def new_words(self, trial: Trial) -> list[tuple[str, str]]:
+        """Return the tables and the words of an abort that may not be over: "cancelling" looks like "cancelled"."""
+        return sorted(word for fit in Case(trial, self).fits[:1] if fit.abort for word in fit.abort.new_words)
+
+    def has_given_up(self, trial: Trial) -> bool:
+        return any(fit.abort for fit in Case(trial, self).fits[:1])
 
     def is_usual(self, sample: Sample) -> bool:
         """Return whether a new sample is like those so far, so that it would teach nothing."""
@@ -60,7 +76,7 @@ class Judge(Normal):
         lasting = self.scope(each.name for each in self.warm_up.requests).tables
         filled = {row.table for row in rows if row.verb == "new"} - lasting
         tables = {table for table in filled if is_among(table, {*polled, *request.writes})}
-        if symptom and request.is_async and not trial.race:
+        if symptom and not symptom.remains and request.is_async and not trial.race:
             tables |= {row.table for row in rows if row.table in symptom.subjects and is_among(row.table, polled)}
         return sorted(tables)
 
@@ -77,8 +93,21 @@ def judge_trials(recording: Recording, ignore: Sequence[str]) -> tuple[Judge, li
         late = {name: count for name, count in final_counts.get(trace.id, {}).items() if count > 1}
         return replace(trace, counts=trace.counts | late)
 
-    trials = [event.trial for event in events_of(recording, TrialEnded)]
+    judge.trials = trials = [event.trial for event in events_of(recording, TrialEnded)]
     return judge, [judge.judge(replace(each, traces=list(map(with_late_repeats, each.traces)))) for each in trials]
+
+
+def _ending(case: Case) -> TrialEnding:
+    trial = case.trial
+    if trial.missed or trial.unread or trial.fault.get("burst") or not (trial.answers and case.fits):
+        return ""
+    fit = case.fits[0]
+    if trial.in_doubt or fit.wrong.changes or has_declared_outcome(case):
+        return "neither"
+    if fit.abort:
+        return "unclear" if fit.doubtful.changes else "undone"
+    is_turned_down = any(set(trial.requests) <= set(states.aborting) for states in case.states.values())
+    return "undone" if fit.ending is Ending.NOTHING or is_turned_down else "done"
 
 
 def _remarks(case: Case) -> Iterator[str]:

@@ -12,7 +12,7 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.trials import Answer, Change, Sample, UsualMessage, WarmUp
+from chaosctl.analysis.history.trials import Answer, Change, Sample, Trial, UsualMessage, WarmUp
 from chaosctl.analysis.trials.comparison import Comparison, Kind, kind_of
 from chaosctl.analysis.trials.rows import CALL_LABEL, ENTRIES, Trait
 
@@ -51,6 +51,8 @@ class Normal:
     def __init__(self, warm_up: WarmUp, ignore: Sequence[str] = ()) -> None:
         self.warm_up = warm_up
         self.samples: list[Sample] = []
+        self.trials: list[Trial] = []
+        """They teach only which states are unfinished."""
         self.restarts: dict[str, list[Change]] = {}
         self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
         self._scopes: dict[frozenset[str], tuple[int, Scope]] = {}

@@ -336,6 +336,10 @@ class Redactor:
                     for path, (old, new) in change.cells.items()
                 },
                 traits={name: text if text == TIME else self.digest(text) for name, text in change.traits.items()},
+                passed={
+                    path: [self._cell(change.table, path, value) for value in values]
+                    for path, values in change.passed.items()
+                },
             )
             for change in changes
         ]

@@ -23,12 +23,15 @@ SymptomKind = Literal[
     "deadlock",
     "refused",
     "hangs",
+    "not undone",
+    "unfinished",
     "lost",
     "half done",
     "stays wrong",
     "scenario fails",
     # Questions.
     "touches others",
+    "undone",
     "extra",
     "instead",
     "differs",
@@ -54,6 +57,8 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     differences: list[Difference] = []
     reference: str = ""
     """The words for the sample in `differences`, such as "Without a fault"."""
+    remains: str = ""
+    """For a question about an abort: all that it leaves."""
     may_heal: bool = False
     """Whether more work could still put it right."""
     is_traced: bool = False
@@ -96,6 +101,10 @@ _WORDS: dict[Name, _Words] = {
     "no samples": _Words("lost", "{sent}: it has no samples."),
     "too much": _Words("doubled", "{sent}: {difference}"),
     "too little": _Words("lost", "{sent}: {difference}"),
+    "unfinished": _Words("unfinished", "{sent}: {state}, so it is neither done nor undone."),
+    "not undone": _Words("not undone", "{sent}: it gave up, but {difference}"),
+    "doubtful abort": _Words("undone", "{sent}: it gave up, and left {remains}.", "Is that a right way to give up?"),
+    "unknown outcome": _Words("lost", "{sent}: it had {effects}, which fits no outcome."),
     "doubtful rows": _Words("differs", "{sent}: {difference}", "Is it harmless if {subjects} ends like that?"),
     "unusual count": _Words(
         "varies more",
@@ -153,7 +162,9 @@ def symptom_of(anomaly: Anomaly, case: Case) -> Symptom:
         subjects=subjects,
         differences=differences,
         reference=anomaly.ending.value,
-        may_heal=words.kind == "lost" or (words.kind in ("differs", "varies more") and bool(anomaly.rows.missing)),
+        remains=str(facts.get("remains", "")),
+        may_heal=words.kind in ("lost", "not undone", "unfinished")
+        or (words.kind in ("differs", "varies more") and bool(anomaly.rows.missing)),
         is_traced="trace" in facts or anomaly.name == "effects wiped",
     )
     if doubt := _doubt(anomaly, symptom, case.trial):
@@ -197,7 +208,8 @@ def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
     if anomaly.name == "stuck" and trial.outage and not trial.outage.is_proven:
         return f"It may have sold out, or its work may be late. {LATE_ADVICE}"
     why = trial.unread or (symptom.may_heal and trial.pending)
-    return f"It may be late: {why}. {LATE_ADVICE}" if why and (symptom.differences or symptom.is_traced) else ""
+    is_about_data = symptom.differences or symptom.is_traced or anomaly.name == "unknown outcome"
+    return f"It may be late: {why}. {LATE_ADVICE}" if why and is_about_data else ""
 
 
 def _facts(anomaly: Anomaly, case: Case) -> dict[str, object]:
@@ -234,7 +246,7 @@ def _details(anomaly: Anomaly, case: Case) -> list[str]:
         if once.ending is Ending.USUAL:
             lines = differences_of(once.wrong, once.usual, case.comparison)
             return [line.sentence.format(Ending.ONCE) for line in lines[:1]]
-    return []
+    return [f"It left {left}."] if (left := anomaly.facts.get("left")) else []
 
 
 def _how_sent(trial: Trial) -> str:

@@ -72,6 +72,8 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     """A fault sets this if the server is to forget the connection, where it would otherwise be reset."""
     refusal_status: int = 0
     """A fault sets this to the HTTP status with which the proxy is to answer it in place of the server."""
+    pause: Hold | None = None
+    """Like `hold`, but no fault: the runner reads the server's data before this message changes it."""
     hold: Hold | None = None
     """A fault sets this to keep the message back, for example until other requests have overtaken it.
 

@@ -74,6 +74,8 @@ def summary(exploration: ApplicationExploration) -> Iterator[str]:
     requests = count_text(len(exploration.requests), "request")
     workers = f", on {exploration.workers} instances" if exploration.workers > 1 else ""
     yield f"chaosctl ran {exploration.tried} of {trials} for {requests} in {exploration.wall_s:.0f} s{workers}."
+    if any(exploration.endings.values()):
+        yield "Endings: {}.".format(", ".join(f"{name} {count}" for name, count in exploration.endings.items()))
 
 
 def tried_rows(exploration: ApplicationExploration) -> list[tuple[str, ...]]:

@@ -22,6 +22,7 @@ from chaosctl.analysis.trials.views import LONG_STEP_S
 from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.trials.client import TrialClient
+from chaosctl.runner.trials.stages import RowName, Stages
 from chaosctl.services.servers.queries import TablesQuery
 from chaosctl.services.servers.tables import TableRows, TablesReading
 from chaosctl.services.traffic.labels import UNREAD_REQUEST, AnswerKind, mask_name
@@ -54,6 +55,7 @@ class ChangeWatcher:
         """Those that the login may not see."""
         self.unsettled_ids: set[str] = set()
         """The earlier requests whose work may still come."""
+        self.stages = Stages(client, self._read_server)
         self._application = application
         self._client = client
         queries = application.queries
@@ -67,6 +69,7 @@ class ChangeWatcher:
         self._newest_keys: dict[str, float] = {}  # The highest number that is the key of a new row, by table.
 
     def saw_message(self, message: LabelledMessage) -> None:
+        self.stages.saw_message(message)
         callee = self._client.service_of(message.source if message.is_answer else message.dest)
         if callee in self._stubs and message.label != UNREAD_REQUEST:  # One call may take any number of turns.
             self._stub_messages.append(message)
@@ -86,6 +89,7 @@ class ChangeWatcher:
                 self._note_new_keys(service, list(islice(server.changed_rows(), MAX_CHANGES)))
             server.parts_before.clear()
         self._start_s = time.time()
+        self.stages.clear()
         self._stub_messages.clear()
         self._client.sent.clear()
         self._effects_before = self._application.effects
@@ -110,7 +114,19 @@ class ChangeWatcher:
     async def _read_servers(self) -> None:
         self.error = ""
 
-        async def read_server(service: str, server: _Server) -> None:
+        async def read_server(service: str) -> None:
+            if error := await self._read_server(service):
+                self.error = f"the tables of {service} cannot be read: {error}"
+
+        async with trio.open_nursery() as nursery:
+            for service in self._servers:
+                nursery.start_soon(read_server, service)
+            self.error = await self._application.refresh() or self.error
+
+    async def _read_server(self, service: str) -> str:
+        """Return why that has failed, or ""."""
+        server = self._servers[service]
+        async with server.lock:
             for _ in range(MAX_READ_ATTEMPTS):
                 result = await self._application.queries.run(TablesQuery(server.token), service)
                 if not result.error:
@@ -118,13 +134,14 @@ class ChangeWatcher:
                     self.too_large.update(reading.too_large)
                     self.hidden.update(reading.hidden)
                     server.update(reading)
-                    return
-            self.error = f"the tables of {service} cannot be read: {result.error}"
+                    rows = islice(server.changed_rows(), MAX_CHANGES) if self._own_ids else ()
+                    self.stages.add((self._row_name(service, table, new), new) for table, _old, new in rows if new)
+                    break
+        return result.error
 
-        async with trio.open_nursery() as nursery:
-            for service, server in self._servers.items():
-                nursery.start_soon(read_server, service, server)
-            self.error = await self._application.refresh() or self.error
+    def _row_name(self, service: str, table: str, row: Row) -> RowName:
+        columns = ["key"] if service in self._redises else self._servers[service].layouts[table].key
+        return service, table, str([row[column] for column in columns])
 
     def _changed_effects(self, flattener: Flattener) -> Iterator[Change | None]:
         for name, ids in self._application.effects.items():
@@ -139,7 +156,7 @@ class ChangeWatcher:
         fields = self._fields_of_requests(flattener)
         for table, old, new in rows:
             if service in self._redises:
-                yield self._changed_key(flattener, old, new)
+                change = self._changed_key(flattener, old, new)
             elif change := flattener.change("table", self._name(service, table), old, new):
                 change.traits = _which_row(self._servers[service].layouts[table], old, new, fields) | change.traits
                 for column, target in self._servers[service].layouts[table].references.items():
@@ -148,7 +165,9 @@ class ChangeWatcher:
                         is_new = (bare_name(target), str(new[column])) in new_keys
                         change.cells[column] = before, NEW_ROW if is_new else after
                         change.cells.pop(f"{column}.step", None)
-                yield change
+            if change and new:
+                self.stages.describe(change, self._row_name(service, table, new), new, flattener)
+            yield change
 
     def _fields_of_requests(self, flattener: Flattener) -> dict[str, set[str]]:
         """Return for each value in the requests since `begin` the fields that have it."""
@@ -256,6 +275,7 @@ class _Server:
 
     token: str = ""
     """Names the last reading, so that the server can leave out the parts that are still the same."""
+    lock: trio.Lock = field(default_factory=trio.Lock)
     layouts: dict[str, TableRows] = field(default_factory=dict)
     parts: _Parts = field(default_factory=dict)
     parts_before: _Parts = field(default_factory=dict)

@@ -129,6 +129,7 @@ class Trials:
                 if not trial.missed or trial.is_serialized or trial.outage or trial.race == "together":
                     break
             self.application.journal.event(TrialEnded, trial=trial)
+            self._judge.trials.append(trial)
             judgement = self._judge.judge(trial)
             if trial.missed or judgement.symptom:
                 break
@@ -149,7 +150,8 @@ class Trials:
             steps = self._steps_of(trial)
             await self._prepare(fault, steps, race)
             async with self._sampler.copies_at(steps, race) as copies:
-                await self._inject(fault, trial, copies, known_causes)
+                with self.watcher.stages.watching(self._servers_with_states(trial)):
+                    await self._inject(fault, trial, copies, known_causes)
             await self._end_branches(trial, known_causes)
             if needs_probes(trial, self._judge) and not trial.missed:
                 await self._probe(trial, known_causes)
@@ -167,6 +169,17 @@ class Trials:
             await Resampler(self._sampler, self._renew_programs).after(trial, steps, self._orders(steps, race))
             await self._sample_restart(fault, trial)
         return trial
+
+    def _servers_with_states(self, trial: Trial) -> list[str]:
+        """Return those to read at each commit of an abort. A pause would change the order of a race."""
+        commits = [each for each in self._judge.warm_up.request(trial.requests[0]).messages if each.commits]
+        is_one_step = len({each.exchange for each in commits}) < 2
+        if trial.race or trial.fault.get("burst") or is_one_step:
+            return []
+        queries = self.application.queries
+        return [
+            each for each in queries.services_that_answer("tables") if each not in queries.services_that_answer("redis")
+        ]
 
     def _steps_of(self, trial: Trial) -> list[Step]:
         """Return the one or two steps of a trial, and note their names. Raises _Impossible."""
@@ -281,6 +294,8 @@ class Trials:
     def _may_go_on(self, trial: Trial, steps: Sequence[Step]) -> bool:
         """Return whether the scenario has got answers that it expects, or that it gets in the other order."""
         if len(trial.answers) != len(steps) or not self._passes_scenario.get((*steps, trial.race), True):
+            return False
+        if self._judge.has_given_up(trial):  # The scenario expects the work to be done.
             return False
         judged = zip(steps, trial.answers, strict=True) if trial.race != "twice" else [(steps[0], trial.answers[0])]
         has_error = any(answer.is_error for answer in trial.answers)

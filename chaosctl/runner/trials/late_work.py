@@ -8,6 +8,8 @@ nothing has changed for long enough. Work is *pending* if a queue has grown, or 
     wrong, and work is pending      `recovery_timeout`: two unfinished jobs may look like a doubled one
     work is missing                 `expect.deadline`. Without one: `recovery_timeout` if the table is polled,
                                     and else the `settle` time
+    a state is unfinished           the same, and `recovery_timeout` in any table: recovery may poll rarely
+    undone, with a new word         the `settle` time, or more in a polled table: "cancelling" may become "cancelled"
     wrong in another way            the `settle` time
 
 One bug often makes dozens of trials wait. So a search gives each cause that time only once.
@@ -42,6 +44,7 @@ class LateWork:
         self._expect = sampler.application.experiment.expect
         self._is_async = any(step.is_async for step in injection.steps)
         self._symptom: Symptom | None = None
+        self._new_words: list[tuple[str, str]] = []
         self._retried_ns = self._clock.now_ns()
 
     async def wait(self, timeout_ns: int) -> list[UnservedOperation]:
@@ -69,10 +72,13 @@ class LateWork:
         self._symptom = symptom = await self._injection.read()
         backlog |= dict.fromkeys([] if self._expect.pending else sampler.judge.unfinished_jobs(trial, symptom), 1)
         trial.pending = trial.unread or next(self._signs_of_pending_work(backlog), "")
-        if trial.in_doubt or not (symptom or trial.pending):
+        self._new_words = sampler.judge.new_words(trial)
+        if trial.in_doubt or not (symptom or trial.pending or self._new_words):
             return None
 
         self._cause = f"{suspect_of(trial, symptom, sampler.judge.warm_up).cause}, " if symptom else ""
+        if self._new_words and not (symptom and not symptom.is_question):  # Many endings share these words.
+            self._cause = f"{self._new_words}, "
         self._cause += ", ".join(backlog)
         trial.is_cut_short = self._cause in self._known_causes
         return Unfinished(self._patience_ns(timeout_ns), self._state())
@@ -89,19 +95,27 @@ class LateWork:
 
     def _patience_ns(self, timeout_ns: int) -> int:
         """Return what is long enough, by the table above."""
-        settle_ns = self._sampler.application.settle_ns
         if self._trial.is_cut_short:
             return self._sampler.work_pause_ns + AFTERMATH_NS if self._is_async else AFTERMATH_NS
         if self._is_work_missing and self._expect.deadline:
             return to_ns(self._expect.deadline)
         if self._trial.pending and (self._symptom or self._expect.pending):
             return timeout_ns
-        if not self._is_work_missing or self._expect.pending:
+        return self._idle_patience_ns(timeout_ns)
+
+    def _idle_patience_ns(self, timeout_ns: int) -> int:
+        settle_ns = self._sampler.application.settle_ns
+        if self._expect.pending:
             return settle_ns
-        if self._may_be_swept():
+        if not self._is_work_missing:
+            return UNDECLARED_SETTLE_FACTOR * settle_ns if self._may_word_be_replaced() else settle_ns
+        if self._may_be_swept() or self._may_word_be_replaced() or self._sampler.judge.is_unfinished(self._trial):
             return timeout_ns
         has_background = self._is_async or self._sampler.judge.warm_up.polls
         return UNDECLARED_SETTLE_FACTOR * settle_ns if has_background else settle_ns
+
+    def _may_word_be_replaced(self) -> bool:
+        return any(is_among(table, self._sampler.judge.warm_up.polled) for table, _word in self._new_words)
 
     def _may_be_swept(self) -> bool:
         """A sweeper may finish what a request has left, although that request never needs it without a fault."""

@@ -16,6 +16,7 @@ from chaosctl.analysis.history.effects import Trace
 from chaosctl.analysis.history.trials import Answer, Change, Sample, Sampled, WarmUp
 from chaosctl.analysis.trials.judge import Judge
 from chaosctl.analysis.trials.rows import Redactor
+from chaosctl.analysis.trials.undone import effects_in
 from chaosctl.experiment.model import Race
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.application.application import Application
@@ -47,7 +48,8 @@ class Observation(NamedTuple):
     first_changes: list[Change]
     messages: list[LabelledMessage]
     outcome: str | None
-    """For an operation with `[expect.outcomes]`: the one that it had."""
+    """The entry of `[expect.outcomes]` that it had."""
+    has_stages: bool = False
 
 
 class WaitingCopies(NamedTuple):
@@ -148,6 +150,7 @@ class Sampler:
             answers=[self.answer_of(reply) for reply in observation.replies],
             changes=self.redactor.redact(observation.changes),
             first_changes=self.redactor.redact(observation.first_changes),
+            has_stages=observation.has_stages,
         )
 
     def add(self, sample: Sample) -> None:
@@ -192,7 +195,9 @@ class Sampler:
             self.application.judged_ids.update(trace.id for trace in traces)
         first_changes = changes[0] if steps[0] is not steps[-1] else []
         messages = self.client.messages_since(since_ns)
-        return Observation(replies, changes[-1], first_changes, messages, traces[0].outcome if traces else None)
+        effects, outcomes = set(effects_in(changes[-1])), self.application.experiment.expect.outcomes
+        outcome = next((name for name, parts in outcomes.items() if set(parts) == effects), None)
+        return Observation(replies, changes[-1], first_changes, messages, traces[0].outcome if traces else outcome)
 
     async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int) -> None:
         """Wait until one of the steps of a sample causes no more messages."""

@@ -15,9 +15,11 @@ from http import HTTPStatus
 
 from chaosctl.analysis.history.trials import KnownEffect, KnownRequest, KnownService, UsualMessage, WarmUp
 from chaosctl.analysis.trials.normal import is_among
+from chaosctl.analysis.trials.undone import effects_in
 from chaosctl.experiment.model import EffectQuery
 from chaosctl.experiment.services.workloads import why_it_forgets
 from chaosctl.faults.network.labelled import LabelledMessage, common_label
+from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.trials.background import IDLE_NS, PAUSE_FACTOR, Background, longest_pause_ns
 from chaosctl.runner.trials.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKind
 from chaosctl.runner.trials.playback import Diverged, Scenario, Step
@@ -26,6 +28,7 @@ from chaosctl.runner.trials.samples import AFTERMATH_NS, SAMPLE_COUNT, Observati
 from chaosctl.runner.trials.unread_stores import UnreadStores
 from chaosctl.runner.trials.usual_messages import unreachable_writes, usual_messages
 from chaosctl.services.traffic.labels import mask_name
+from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 
 MAX_TICK_WATCH_NS = 10 * NS_PER_S
@@ -92,6 +95,7 @@ class WarmUpRun:
         for scenario in sampler.scenarios:
             await self._find_neighbours(scenario)
         self._describe_application()
+        self._require_outcomes()
         await unread_stores.record(self._observations)
         return warm_up
 
@@ -104,7 +108,7 @@ class WarmUpRun:
             try:
                 for step in scenario.steps:
                     if request := await playback.take(step):
-                        observation = await self._sampler.observe([step], [request], answers_at_once=step.is_last)
+                        observation = await self._observe(step, request)
                         request.respond(observation.replies[0].response)
                         self._add_sample(step, observation)
                 rest = await playback.pass_on_the_rest()
@@ -119,6 +123,15 @@ class WarmUpRun:
                     raise playback.copy.error("sends other requests when it runs again", advice)
                 scenario.steps = [step for step in scenario.steps if step not in left_out]
                 self._transcripts.append(playback.transcript())
+
+    async def _observe(self, step: Step, request: Request) -> Observation:
+        """Read one sample of each step at its commits. The first may not wait for all work, so take a later one."""
+        sampler, earlier = self._sampler, self._observations[step]
+        is_due = bool(earlier) and not any(each.has_stages for each in earlier)
+        servers = sampler.application.queries.services_that_answer("tables")
+        with sampler.watcher.stages.watching(servers if is_due else ()):
+            observation = await sampler.observe([step], [request], answers_at_once=step.is_last)
+        return observation._replace(has_stages=is_due and sampler.watcher.stages.is_complete)
 
     def _add_sample(self, step: Step, observation: Observation) -> None:
         observations = self._observations[step]
@@ -249,8 +262,9 @@ class WarmUpRun:
         For example, an order may end as paid or as refunded. Only the second has the messages of the refund. If we
         mixed the two, those messages would not be in every sample, and would get no faults.
         """
-        contract = self._sampler.application.contracts.get(step.scenario.operation or "")
-        outcomes = list(contract.outcomes) if contract and len(contract.outcomes) > 1 else []
+        outcomes = self._possible_outcomes(step)
+        if not any(each.has_stages for each in self._observations[step]):
+            self._warm_up.notes.append(f"Whether {step.name} can be undone: it could not be read at each commit.")
         if step.outage_status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             self._warm_up.notes.append(f"A success of {step.name}, which gets {step.status} without any fault.")
         messages: dict[str, UsualMessage] = {}
@@ -268,9 +282,19 @@ class WarmUpRun:
             is_safe=step.is_safe,
             is_idempotent=step.is_idempotent,
             is_async=step.is_async,
+            outcome="" if step.scenario.operation else self._observations[step][0].outcome or "",
             has_outcomes=bool(outcomes),
             messages=list(messages.values()),
         )
+
+    def _possible_outcomes(self, step: Step) -> list[str]:
+        """Return the outcomes of a step if it has several without a fault. A scenario mostly insists on one."""
+        if contract := self._sampler.application.contracts.get(step.scenario.operation or ""):
+            outcomes = list(contract.outcomes)
+        else:
+            seen = {each.outcome for each in self._observations[step]}
+            outcomes = [] if None in seen else sorted(filter(None, seen))
+        return outcomes if len(outcomes) > 1 else []
 
     async def _samples_by_outcome(self, step: Step, outcomes: list[str]) -> list[list[Observation]]:
         """Take samples until each outcome has enough. Return those of each that has, or else all as one group."""
@@ -343,6 +367,15 @@ class WarmUpRun:
         warm_up.tables = sorted(self._sampler.watcher.table_names())
         warm_up.too_large = sorted(self._sampler.watcher.too_large)
         warm_up.settle_s = application.settle_ns / NS_PER_S
+
+    def _require_outcomes(self) -> None:
+        """Raises RunError if `[expect.outcomes]` would apply to no request."""
+        warm_up = self._warm_up
+        warm_up.outcomes = self._sampler.application.experiment.expect.outcomes
+        if warm_up.outcomes and not warm_up.contracts and not any(each.outcome for each in warm_up.requests):
+            effects = {step.name: effects_in(self._observations[step][0].changes) for step in self._sampler.steps()}
+            seen = "".join(f" {name} has {', '.join(found)}." for name, found in effects.items() if found)
+            raise RunError(f"expect.outcomes: no request of the scenario has exactly the effects of an outcome.{seen}")
 
     def _sources_of(self, effect: EffectQuery) -> list[str]:
         """Return the tables, keys or stubs from which an effect is read. A command may read the log of any stub."""

@@ -252,6 +252,9 @@ class Pipe:
         async for segment, due_ns, messages in self._receive_channel:
             await self._wait_for_arrival(segment, due_ns)
             await self._wait_for_holds(segment, messages)
+            for message in messages:
+                if message.pause and not (message.hold or message.faults):
+                    await message.pause()
 
             if segment is _Flag.REFUSAL:
                 await self._refuse(*messages)

@@ -53,7 +53,8 @@ def findings_of(exploration):
 def test_pass_says_how_many_trials_have_happened():
     result = explore(RIGHT.fault([], ERROR).fault([], missed="it did not come"))
     assert (result.verdict, result.exit_code, result.planned, result.tried) == ("pass", 0, 3, 2)
-    assert result.why == "All 2 trials ended in a way that is possible without a fault."
+    assert result.why == "All 2 trials ended as without a fault, or were undone."
+    assert result.endings == {"done": 1, "undone": 1, "neither": 0}
     assert not result.findings + result.gaps + result.remarks
     assert not result.not_compared
 

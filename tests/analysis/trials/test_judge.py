@@ -735,12 +735,12 @@ ASYNC_QUEUE = app([job(), PAYMENT], request={"is_async": True}, polled=["jobs"])
     ],
 )
 def test_runner_waits_for_a_job_that_a_program_may_still_pick_up(run, tables):
-    judge, [(trial, symptoms, _)] = judge_trials(run.recording(), ())
+    judge, [(trial, symptoms, *_)] = judge_trials(run.recording(), ())
     assert judge.unfinished_jobs(trial, next(iter(symptoms), None)) == tables
 
 
 def test_later_samples_can_show_that_a_value_varies():
-    judge, [(trial, [symptom], _)] = judge_trials(app([new("t", day=1)]).fault([new("t", day=2)]).recording(), ())
+    judge, [(trial, [symptom], *_)] = judge_trials(app([new("t", day=1)]).fault([new("t", day=2)]).recording(), ())
     judge.samples += app([new("t", day=2)]).samples
     assert symptom
     assert not judge.judge(trial).symptom

@@ -125,6 +125,8 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     """The number of trials that were planned."""
     tried: int
     """The number of trials that happened."""
+    endings: dict[str, int] = {}
+    """How many of those whose changes were compared are "done", "undone", "neither" or, if any, "unclear"."""
     findings: list[Finding]
     accepted: list[str]
     """The findings that `[expect.accept]` has, each with its reason."""
