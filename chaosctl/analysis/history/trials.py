@@ -62,7 +62,8 @@ class Change(Record, kw_only=True):
     passed: dict[str, list[Cell]] = {}
     """The values that a cell was seen to have between those two."""
     stage: int = 0
-    """The number of the reading that first showed the change."""
+    last_stage: int = 0
+    """The numbers of the readings that first showed the change, and its end. Rows of one commit share a number."""
     is_foreign: bool = False
     """Whether the row has the ID of an earlier request, and not that of this one."""
     is_settled: bool = False

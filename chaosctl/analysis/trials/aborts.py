@@ -177,8 +177,9 @@ class Remains:
     def _is_barrier(self, row: Change) -> bool:
         """A participant notes each phase in the commit that does its work. So that work shows what is undone."""
         rows = self._others[kind_of(row)]
-        has_moved_back = any(each.verb == "changed" for each in self._undone_companions(row))
-        return all(map(self._is_log, rows)) and has_moved_back and any(each in self.unusual for each in rows)
+        old_rows = [each for each in self._undone_companions(row) if each.verb == "changed"]
+        has_moved_back = any(each.step_at(path) for each in old_rows for path in each.cells)
+        return not any(map(self._has_amount, rows)) and has_moved_back and any(each in self.unusual for each in rows)
 
     def _undone_companions(self, row: Change) -> list[Change]:
         """Return the usual changes that are committed with such a row, and of which nothing is left but a record."""
@@ -192,15 +193,21 @@ class Remains:
         )
 
     def _may_belong_to_record(self, row: Change) -> bool:
-        """A mail cannot be taken back. An idempotency key is there before the transaction has its first state."""
+        """A mail cannot be taken back. A row with an unusual number may keep the status of the answer."""
         if not self.possible_records and not self.is_evident:
             return False
-        begin = min(
-            (each.stage for each in self._states.rows if self._states.finished(each) and each.passed), default=0
+        has_other_number = any(
+            row.step_at(path) not in self._states.done[row.table, path] for path in self._numbers(row)
         )
-        is_earlier = any(0 < each.stage < begin for each in self._usual[kind_of(row)])
-        is_note = row.store in ("mail", "effect") or row.expires or self._is_log(row)
-        return is_note or is_earlier or bool(self._undone_companions(row))
+        is_note = row.store in ("mail", "effect") or row.expires or has_other_number or self._is_log(row)
+        return is_note or self._is_outside_steps(row) or bool(self._undone_companions(row))
+
+    def _is_outside_steps(self, row: Change) -> bool:
+        """An idempotency key is written before the first state, and the row of an inbox with the last."""
+        with_states = [each for each in self._states.rows if self._states.finished(each) and each.passed]
+        first = min((each.stage for each in with_states), default=0)
+        last = {each.last_stage for record in self.records for each in self._usual[kind_of(record)] if each.passed}
+        return any(each.stage and (each.stage < first or each.stage in last) for each in self._usual[kind_of(row)])
 
     # Naming.
 

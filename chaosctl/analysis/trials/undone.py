@@ -14,6 +14,9 @@ from chaosctl.analysis.trials.aborts import Grade, Remains
 from chaosctl.analysis.trials.comparison import Comparison, Mismatch, by_kind, kind_of
 from chaosctl.analysis.trials.states import States
 
+MAX_ROWS = 150
+"""A larger difference is not searched for an abort, because each row is set against each other."""
+
 
 class Abort(NamedTuple):
     """How an ending differs from a clean abort."""
@@ -40,6 +43,8 @@ class Attempt(NamedTuple):
 
 def abort_in(rows: Mismatch, attempt: Attempt, comparison: Comparison) -> Abort | None:
     """Return None if nothing in the difference from some ending suggests an abort."""
+    if len(rows.changes) > MAX_ROWS:
+        return None
     states = attempt.states
     noted = _noted_pairs(rows, states, comparison)
     left, missing = rows.without(noted.changes)
@@ -119,19 +124,26 @@ def overtaken_work(rows: Mismatch, order: Sample, found: list[Change], states: S
 
     One after the other, there are a charge and a refund. Here both are missing, and the state is the second's.
     """
-    stopped = [row for row in Remains(found, states).records if row.verb != "gone"]
+    stopped = Remains(found, states).records if len(found) <= MAX_ROWS else []
     surplus, missing = rows
     for row in (row for row in rows.surplus if row in stopped):  # It lacks what the work fills in, such as an ID.
         alike = [each for each in missing if kind_of(each) == kind_of(row) and _lacks_only_work(row, each, states, by)]
         surplus, missing = Mismatch(surplus, missing).without([row, alike[0]] if alike else [])
     if surplus or not stopped or any(row.verb != "new" for row in missing):
         return None
+    return _skipped_work(missing, order, states, by)
+
+
+def _skipped_work(missing: list[Change], order: Sample, states: States, by: Comparison) -> Abort | None:
+    """Work that never began has no log and no receipt either. But the request's first commit must be whole."""
+    first = min((row.stage for row in states.rows if row.stage), default=0)
+    at_once = {kind_of(row) for row in states.rows if row.stage == first}
     undoing = by.without(missing, order.first_changes)
     doing = Mismatch(missing, []).without(undoing).surplus
     paired = _pairs(doing, undoing)
     rest = Mismatch([], missing).without(paired)
     replaced = [row for row in rest.missing if row.passed and states.other_words(row)]  # "captured", then "refunded"
-    rest = rest.without(replaced)
+    rest = rest.without(replaced).without(row for row in doing if kind_of(row) not in at_once)
     if missing and not (paired or replaced):
         return None
     return Abort(Mismatch([], []), rest, f"none of {Remains([], states).name(missing)}")

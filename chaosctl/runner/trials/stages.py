@@ -85,7 +85,8 @@ class Stages:
         """Add to the change of a row when it began, and the values that it has had since."""
         latest = self._latest.get(name, [])
         versions = [(stage, each) for stage, each in self._versions[name] if each == row or each not in latest]
-        change.stage = versions[0][0] if versions else 0
+        if versions:
+            change.stage, change.last_stage = versions[0][0], versions[-1][0]
         for cells in (flattener.cells(each) for _stage, each in versions if each != row):
             final = flattener.cells(row)
             for path, (old, _new) in change.cells.items():

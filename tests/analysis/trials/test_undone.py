@@ -87,6 +87,9 @@ LEFT_BY_AN_ABORT = {
     "two calls and no record": ([SEAT, CHARGE], [CHARGE, REFUND], "undone?: bank"),
     "one call and an apology": ([BOOKED, CHARGE], [FAILED, CHARGE, mail(text="sorry")], "not undone: bank"),
     "barriers": (DTM, [FAILED, barrier("try"), barrier("cancel")], "pass"),
+    "barriers of a saga": (DTM[:3], [FAILED, barrier("try"), barrier("cancel")], "pass"),
+    "its inbox": ([replace(BOOKED, last_stage=2), step("reply")], [FAILED, step("reply")], "undone?: steps"),
+    "its answer": ([BOOKED, at(2, new("keys", code=201))], [FAILED, new("keys", code=409)], "undone?: keys"),
     "a log": ([BOOKED, step("pay"), step("book", 3)], [FAILED, step("pay"), step("undo")], "undone?: steps"),
     "a number": (NUMBERED, [new("trips", state=2)], "undone?: trips"),
     "a flag": (FLAGGED, [at(1, new("trips", done=False, failed=True), failed=["false"])], "undone?: trips"),
@@ -188,8 +191,8 @@ def test_an_answer_allows_exactly_one_ending_and_a_bug_is_a_finding_of_its_own()
 
 @pytest.mark.parametrize(("work", "undo"), [(CHARGE, REFUND), (DEBIT, BACK), (CAPTURED, new("refunds", amount=50))])
 def test_a_cancel_that_overtakes_the_worker_leaves_neither_charge_nor_refund(work, undo):
-    first, cancelled = [trip("booked", "started", receipt="r"), work], trip("cancelled")
-    serial = [trip("cancelled", "booked", receipt="r"), work, undo]
+    first, cancelled = [trip("booked", "started", receipt="r"), work, step("pay")], trip("cancelled")
+    serial = [trip("cancelled", "booked", receipt="r"), work, step("pay"), undo]
     run = staged(app(first, request={"is_async": True}).sampled([PAY, CANCEL], serial, race="together", first=first))
     assert run.race([cancelled], race="together").verdict() == "remark"
     for rows in ([cancelled, work], [cancelled, undo], [BOOKED], [STARTED]):

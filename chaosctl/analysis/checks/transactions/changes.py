@@ -38,6 +38,8 @@ def _report(suspects: list[Suspect]) -> CheckResult:
     evidence = map(Evidence, [each for each in (*symptom.details, *others) if each != DEADLINE_ADVICE])
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
+        if symptom.remains:  # The line is long, and a reason is cut short.
+            return untested(f"{symptom.title} {symptom.doubt}", Evidence(answer))
         return untested(f"{symptom.title} {symptom.doubt} {answer}", *evidence)
     if symptom.doubt:
         return as_suspected(untested(symptom.title, *evidence), symptom.doubt)
@@ -55,4 +57,4 @@ def _judge_coverage(judge: Judge, trials: list[Trial]) -> CheckResult:
         return untested(gap)
     if timer := next(filter(None, map(not_outlasted, tried)), ""):
         return untested(f"A hold ended too early. {timer}")
-    return passed(f"{count_text(len(tried), 'trial')} ended as without a fault.", trials=len(tried))
+    return passed(f"{count_text(len(tried), 'trial')} ended as without a fault, or undone.", trials=len(tried))
