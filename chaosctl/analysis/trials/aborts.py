@@ -6,7 +6,7 @@ H. Garcia-Molina and K. Salem, "Sagas" (SIGMOD 1987): either all steps are done,
     a *record*: a row whose state has a word for giving up                  right
     entries of a ledger whose amounts cancel out                            right
     a log without amounts, written together with work that was undone       right
-    a record that replaces the word for done: "refunded", "refund_failed"   a doubt
+    a record that replaces the word for done: "refunded", "refund_failed"   a doubt, unless an amount is back too
     a usual row or call beside an unusual one: a charge and a refund?       a doubt
     a usual row that may belong to the record: an item of the order?        a doubt
     any other usual row or call, an amount that has moved, unfinished work  wrong
@@ -99,8 +99,23 @@ class Remains:
             return Grade.DOUBT if all(self._may_count(row, path) for path in moved) else Grade.WRONG
         # A second state may name the step at which it gave up, or say that the money is still taken.
         has_second_state = any(is_word(row.cells[path][1]) for path in states.unfinished(row) + states.finished(row))
-        new_words = [path for path in states.other_words(row) if not states.is_sampled(row, path)]
-        return Grade.DOUBT if has_second_state or any(states.was_done(row, path) for path in new_words) else Grade.RIGHT
+        return Grade.DOUBT if has_second_state or self._may_be_failed_refund(row) else Grade.RIGHT
+
+    def _may_be_failed_refund(self, row: Change) -> bool:
+        """Only a new word says that the work of this row was taken back, and no amount shows it."""
+        states = self._states
+        is_new = any(
+            states.was_done(row, path) and not states.is_sampled(row, path) for path in states.other_words(row)
+        )
+        return is_new and not self._has_amount_back(row)
+
+    def _has_amount_back(self, row: Change) -> bool:
+        """Return whether the commit of such a row moves an amount, which is now as before."""
+        for usual in self._undone_companions(row):
+            is_balance = usual.verb == "changed" and any(map(usual.step_at, usual.cells))
+            if is_balance or any(map(self._reversed_amounts, self._others[kind_of(usual)])):
+                return True
+        return False
 
     def _is_decision(self, row: Change) -> bool:
         """A coordinator logs "abort" in place of "commit", and all other work is gone. A refund has an amount."""
@@ -151,7 +166,6 @@ class Remains:
         """Return None unless the amounts in the row's table have signs."""
         entries = self._others[kind_of(row)]
         undoing = [each for each in entries if each in self.unusual]
-        doing = [each for each in entries if each not in self.unusual]
         paths = {path for each in undoing for path in self._reversed_amounts(each)}
         paths |= {path for path in self._numbers(row) if cancel_out(numbers_at(path, self._usual[kind_of(row)]))}
         if not paths or row.store != "table":
@@ -159,7 +173,9 @@ class Remains:
         if not all(cancel_out(numbers_at(path, entries)) for path in paths):
             return Grade.WRONG
         # Both halves of a transfer cancel out too.
-        return Grade.RIGHT if len(doing) == len(undoing) else Grade.DOUBT if undoing or self.records else Grade.WRONG
+        if len(entries) == 2 * len(undoing):
+            return Grade.RIGHT
+        return Grade.DOUBT if undoing or self.records else Grade.WRONG
 
     def _has_counterpart(self, row: Change) -> bool:
         """Return whether an unusual row or call may undo this one: in the same place, or in a table of its own."""
@@ -177,9 +193,8 @@ class Remains:
     def _is_barrier(self, row: Change) -> bool:
         """A participant notes each phase in the commit that does its work. So that work shows what is undone."""
         rows = self._others[kind_of(row)]
-        old_rows = [each for each in self._undone_companions(row) if each.verb == "changed"]
-        has_moved_back = any(each.step_at(path) for each in old_rows for path in each.cells)
-        return not any(map(self._has_amount, rows)) and has_moved_back and any(each in self.unusual for each in rows)
+        has_cancel = any(each in self.unusual for each in rows)
+        return has_cancel and not any(map(self._has_amount, rows)) and self._has_amount_back(row)
 
     def _undone_companions(self, row: Change) -> list[Change]:
         """Return the usual changes that are committed with such a row, and of which nothing is left but a record."""
@@ -217,25 +232,30 @@ class Remains:
         return ", ".join(name if count == 1 else f"{count} x {name}" for name, count in sorted(counts.items()))
 
     def _name_of_row(self, row: Change, *, with_amounts: bool) -> str:
-        states, parts = self._states, []
-        amounts = {abs(each.step_at(path)) for each in states.rows for path in self._numbers(each)} - {1}
-        marks = states.other_words(row) + states.other_signs(row)
+        marks = self._states.other_words(row) + self._states.other_signs(row)
+        parts = [path for path in marks if isinstance(row.cells[path][1], Moment)]
         for path, value in sorted(values_in(row)):
-            is_telling = path in (*marks, CALL_LABEL) or len(states.done[row.table, path]) > 1
-            if isinstance(value, str) and (is_telling or states.is_state(row, path)):
-                parts.append(value if DIGEST_MARK not in value else f"another {path}" if path in marks else path)
-            elif path in marks:
+            if isinstance(value, str):
+                parts += self._name_of_word(row, path, value, is_other=path in marks)
+            elif path in marks or (with_amounts and self._is_amount(row, path)):
                 parts.append(f"{path} {value:.12g}")
             elif row.verb == "changed":
                 parts.append(path)
-            elif with_amounts and (path in self._numbers(row) or self._is_new_amount(row, path, amounts)):
-                parts.append(f"{path} {value:.12g}")
-        parts += [path for path in marks if isinstance(row.cells[path][1], Moment)]
         return f"{row.table} ({', '.join(parts)})" if parts else row.table
 
-    def _is_new_amount(self, row: Change, path: str, amounts: set[float]) -> bool:
+    def _name_of_word(self, row: Change, path: str, word: str, *, is_other: bool) -> list[str]:
+        """Leave out what never differs. A digest is another in each run."""
+        if DIGEST_MARK in word:
+            return [f"another {path}"] if is_other else []
+        may_differ = len(self._states.done[row.table, path]) > 1 or self._states.is_state(row, path)
+        return [word] if is_other or may_differ or path == CALL_LABEL else []
+
+    def _is_amount(self, row: Change, path: str) -> bool:
         """Where no sample has a number, it may be an ID. It is none if the samples have it elsewhere."""
-        return abs(row.step_at(path)) in amounts and not numbers_at(path, self._usual[kind_of(row)])
+        if row.verb != "new" or numbers_at(path, self._usual[kind_of(row)]):
+            return row.verb == "new" and path in self._numbers(row)
+        amounts = {abs(each.step_at(other)) for each in self._states.rows for other in self._numbers(each)}
+        return abs(row.step_at(path)) in amounts - {1}
 
 
 def cancel_out(amounts: Sequence[float]) -> bool:

@@ -92,6 +92,8 @@ class States:
     def _gives_up(self, request: str, fullest: str) -> bool:
         if self.is_refused(request):
             return not self.is_refused(fullest)
+        if any(row.verb == "changed" and any(map(row.step_at, row.cells)) for row in self.rows_of(request)):
+            return False  # It is another way to succeed.
         ours, theirs = self._ends[request], self._ends[fullest]
         states = [column for column, values in self._passed.items() if any(map(is_word, values))]
         return any(theirs[column] and ours[column] - theirs[column] for column in states)
@@ -152,13 +154,13 @@ class States:
         late = [path for path in row.cells if None in self._passed.get((row.table, path), ())]
         if self.finished(row) or any(isinstance(row.cells[path][1], Moment) for path in late):
             return []
-        numbers = [path for path, value in values_in(row) if isinstance(value, float) and self.is_state(row, path)]
-        if row.verb != "new":  # A trial replaces any balance. A sample must have moved it in steps.
-            numbers = [path for path in numbers if (row.table, path) in self._passed]
-        signs = [path for path in numbers if self._is_other(row.table, path, row.cells[path][1])]
-        return signs + [
-            path for path, (_old, new) in row.cells.items() if path in row.passed and isinstance(new, Moment)
-        ]
+        times = [path for path, (_old, new) in row.cells.items() if path in row.passed and isinstance(new, Moment)]
+        return times + [path for path, value in values_in(row) if self._is_other_number(row, path, value)]
+
+    def _is_other_number(self, row: Change, path: str, value: Cell) -> bool:
+        # A trial replaces any balance. So in an old row, a sample must have moved the number in steps.
+        is_state = self.is_state(row, path) if row.verb == "new" else (row.table, path) in self._passed
+        return isinstance(value, float) and is_state and self._is_other(row.table, path, value)
 
     def was_done(self, row: Change, path: str) -> bool:
         return not self.done[row.table, path].isdisjoint(row.passed.get(path, ()))

@@ -89,20 +89,26 @@ def _beside_samples(remains: Remains, attempt: Attempt) -> tuple[list[Change], l
     """Return the wrong and the doubtful rows. What an abort leaves without any fault is meant to stay."""
     states = attempt.states
     wrong, doubtful = remains.graded(Grade.WRONG), remains.graded(Grade.DOUBT)
-    ours = remains.name(wrong + doubtful, with_amounts=False)
-    must_match = attempt.is_acknowledged and attempt.request in states.aborting
+    # Without a refusal, the request's own sample may be another way to succeed. Then no record may be missing.
+    is_unsure = attempt.request in states.aborting and not states.is_refused(attempt.request)
+    must_match = is_unsure or (attempt.is_acknowledged and attempt.request in states.aborting)
+    ours = remains.name(remains.rows if is_unsure else wrong + doubtful, with_amounts=False)
     for request in [attempt.request] if must_match else states.aborting:
         sample = Remains(states.rows_of(request), states.of(request))
         kept = sample.graded(Grade.WRONG)
-        theirs = kept + sample.graded(Grade.DOUBT)
+        theirs = sample.rows if is_unsure else kept + sample.graded(Grade.DOUBT)
         if ours == sample.name(theirs, with_amounts=False) and _has_same_amounts(doubtful + wrong, states):
             return [], []
-        allowed = [row for row in wrong if row.verb == "new" and kind_of(row) in map(kind_of, kept)]
-        allowed = [row for row in allowed if not states.unfinished(row)]
-        wrong, doubtful = [row for row in wrong if row not in allowed], doubtful + allowed
-        if must_match and theirs:  # It may have lost the mail that tells the customer.
-            doubtful = [row for row in remains.rows if row not in wrong]
+        # A request that is turned down anyway may have lost the mail that says so.
+        asked = list(remains.rows) if must_match and theirs else doubtful + wrong
+        wrong = _not_kept(wrong, kept, states)
+        doubtful = Mismatch(asked, []).without(wrong).surplus
     return wrong, doubtful
+
+
+def _not_kept(rows: list[Change], kept: list[Change], states: States) -> list[Change]:
+    kinds = {kind_of(row) for row in kept if row.verb == "new"}
+    return [row for row in rows if kind_of(row) not in kinds or states.unfinished(row)]
 
 
 def _has_same_amounts(rows: list[Change], states: States) -> bool:
@@ -140,13 +146,19 @@ def _skipped_work(missing: list[Change], order: Sample, states: States, by: Comp
     at_once = {kind_of(row) for row in states.rows if row.stage == first}
     undoing = by.without(missing, order.first_changes)
     doing = Mismatch(missing, []).without(undoing).surplus
-    paired = _pairs(doing, undoing)
+    skipped = [row for row in doing if kind_of(row) not in at_once]
+    paired = _pairs(doing, undoing, states)
     rest = Mismatch([], missing).without(paired)
     replaced = [row for row in rest.missing if row.passed and states.other_words(row)]  # "captured", then "refunded"
-    rest = rest.without(replaced).without(row for row in doing if kind_of(row) not in at_once)
-    if missing and not (paired or replaced):
+    rest = rest.without(replaced).without(skipped if paired or replaced else [])
+    if not (paired or replaced or _puts_amount_back(order)):
         return None
     return Abort(Mismatch([], []), rest, f"none of {Remains([], states).name(missing)}")
+
+
+def _puts_amount_back(order: Sample) -> bool:
+    moved = [row for row in order.first_changes if row.verb == "changed" and any(map(row.step_at, row.cells))]
+    return not set(map(kind_of, moved)) <= set(map(kind_of, order.changes))
 
 
 def _lacks_only_work(found: Change, usual: Change, states: States, comparison: Comparison) -> bool:
@@ -154,11 +166,11 @@ def _lacks_only_work(found: Change, usual: Change, states: States, comparison: C
     return all(path not in found.cells or path in unfinished for path in comparison.different_paths(found, usual))
 
 
-def _pairs(doing: list[Change], undoing: list[Change]) -> list[Change]:
+def _pairs(doing: list[Change], undoing: list[Change], states: States) -> list[Change]:
     """Return the rows of the first request for which the second has one at the same stub, or with the same amount."""
     paired: list[Change] = []
     for row in doing:
-        amounts = {abs(row.step_at(path)) for path in row.cells} - {0}
+        amounts = {abs(row.step_at(path)) for path in row.cells if states.done[row.table, path]} - {0}
         for other in Mismatch(undoing, []).without(paired).surplus:
             has_amount = any(abs(other.step_at(path)) in amounts for path in other.cells)
             if row.store == other.store != "mail" and (row.table == other.table if row.store == "call" else has_amount):

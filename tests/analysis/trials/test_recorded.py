@@ -54,6 +54,7 @@ CAUSES = {
     "last-admin-bug": {
         "POST /teams/*/members/ann/step-down and POST /teams/*/members/ben/step-down, race: org_member": 1
     },
+    "saga-bug": {"POST /trips, not undone: bookings, hotels": 3, "POST /trips, not undone: ledger, payments": 4},
     "refund-and-goods-bug": {"extra: refunds": 3},
 } | {file.name.removesuffix(".jsonl.gz"): {} for file in sorted(FOLDER.glob("*-good.jsonl.gz"))}
 

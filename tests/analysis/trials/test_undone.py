@@ -66,6 +66,7 @@ LEFT_BY_AN_ABORT = {
     "records": (TCC, [FAILED, charge("voided", "held")], "pass"),
     "a reason": (TCC, [trip("failed", error="timed out")], "pass"),
     "a word in place of done": (TCC, [FAILED, charge("refund_failed", "captured")], "undone?: charges"),
+    "that word beside a refund": ([CAPTURED, DEBIT], [charge("refunded", "captured"), DEBIT, BACK], "pass"),
     "the charge": (TCC, [FAILED, CAPTURED], "not undone: charges"),
     "frozen money": (TCC, [FAILED, changed("wallets", frozen=(0, 50))], "not undone: wallets"),
     "a branch that is held": (TCC, [FAILED, charge("held")], "unfinished: charges"),
@@ -162,6 +163,11 @@ def test_giving_up_after_202_is_a_question_unless_the_scenario_does_so_too():
         assert run.fault([STARTED], ACCEPTED, requests=[request]).judgement().ending == "neither"
 
 
+def test_a_success_that_the_scenario_sends_second_may_lose_nothing():
+    run = with_declined([trip("failed", "started"), charge("declined", "held")], [BOOKED, CAPTURED], [ACCEPTED] * 2)
+    assert run.fault([BOOKED], ACCEPTED, requests=[f"{PAY} #2"]).verdict() != "pass"
+
+
 def test_a_request_that_is_refused_anyway_may_give_up_earlier_but_not_lose_its_mail():
     declined, second = [FAILED, DEBIT, BACK], {"requests": [f"{PAY} #2"]}
     run = with_declined([BOOKED, DEBIT], declined, [OK, CONFLICT])
@@ -195,8 +201,9 @@ def test_a_cancel_that_overtakes_the_worker_leaves_neither_charge_nor_refund(wor
     serial = [trip("cancelled", "booked", receipt="r"), work, step("pay"), undo]
     run = staged(app(first, request={"is_async": True}).sampled([PAY, CANCEL], serial, race="together", first=first))
     assert run.race([cancelled], race="together").verdict() == "remark"
-    for rows in ([cancelled, work], [cancelled, undo], [BOOKED], [STARTED]):
-        assert run.race(rows, race="together").judgement().ending == "neither"
+    for rows in ([cancelled, work], [cancelled, undo], [cancelled, *serial[1:]], [BOOKED], [STARTED]):
+        assert run.race(rows, race="together").judgement().ending in ("neither", "unclear")
+    assert not run.race([cancelled, work], race="together").judgement().symptom.doubt
 
 
 def test_outcomes_apply_to_the_requests_of_a_scenario():
