@@ -220,8 +220,9 @@ class Delay(LinkFault):
             raise ValueError('`with` needs race = "together".')
         if self.amount is None and self.latency is None and self.until is None and not self.race:
             raise ValueError('needs `amount`, such as "100ms". Or use `latency` or `until`.')
-        if isinstance(self.until, str) and self.race:
-            raise ValueError(f'until = "{self.until}" cannot have `race`.')
+        if isinstance(self.until, str) and bool(self.race) != (self.until in ("lock-expiry", "poll")):
+            problem = "cannot have `race`" if self.race else 'needs a second request, such as race = "twice"'
+            raise ValueError(f'until = "{self.until}" {problem}.')
         return self
 
     def impose(self, effect: Effect) -> None:

@@ -161,6 +161,18 @@ class UsualMessage(Record, kw_only=True):
         return f"{self.source} -> {self.dest}: {self.label}" + (f" #{self.nth}" if self.nth > 1 else "")
 
 
+class KnownLock(Record, kw_only=True):
+    """A lock that expires: a Redis key, or a row of a table."""
+
+    name: str
+    lasts_s: float = 0.0
+    """0 if the data does not show that."""
+    guarded: list[UsualMessage] = []
+    """The writes that most likely rely on it."""
+    tokens: list[tuple[str, str]] = []
+    """The table and the path of each fencing token: a counter that rises by 1 whenever the lock is taken."""
+
+
 class KnownRequest(Record, kw_only=True):
     """A request of the scenario, or an operation of the file."""
 
@@ -180,6 +192,7 @@ class KnownRequest(Record, kw_only=True):
     messages: list[UsualMessage] = []
     messages_if_first: list[UsualMessage] = []
     """For a request that usually writes nothing: those that it causes if it overtakes the one before it."""
+    lock: KnownLock | None = None
     neighbours: dict[str, str] = {}
     """The next requests that touch its data, each with why the two cannot be raced, or ""."""
     unread_stores: dict[str, str] = {}
@@ -324,6 +337,10 @@ class Trial(Record, kw_only=True):
     """How long a fault with `until` held its message."""
     not_outlasted: str = ""
     """Why that hold ended before what it waited for, with the length of the timer."""
+    expired_lock: str = ""
+    """The lock that the hold has outlasted."""
+    has_stale_write: bool = False
+    """Whether the servers still took all writes of its old holder, whatever that request then answered."""
     scenario_output: list[str] | None = None
     """Its last lines, if the scenario went on and failed, although it passes without the fault."""
     has_scenario_timed_out: bool = False

@@ -85,6 +85,8 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
         cause = key = Cause(f"{key.name} after a {'race' if trial.race else f'fault{_link(trial, warm_up)}'}")
     elif symptom.remains:  # An answer allows exactly one ending.
         cause = key = Cause(f"{request}, undone with {symptom.remains}")
+    elif symptom.kind == "race" and trial.expired_lock:  # Whoever accepts that risk still needs a lock that works.
+        cause = key = Cause(f"{request}, expired lock", subjects)
     elif symptom.kind in _SHARED_CAUSES:
         cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
     return Suspect(

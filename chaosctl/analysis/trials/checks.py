@@ -330,7 +330,7 @@ def refuses_no_valid_request(case: Case) -> Anomaly | None:
     """Some order refuses each request that the race has refused for good."""
     answers = case.trial.answers
     refused = [n for n, answer in enumerate(answers) if answer.is_refusal and answer.status.isdigit()]
-    refused = [n for n in refused if answers[n].status not in RETRY_STATUSES]
+    refused = [n for n in refused if answers[n].status not in RETRY_STATUSES and not case.has_lost_lock(n)]
     if not refused or not all(case.orders):
         return None
     for serial in zip(case.serial_answers(0), case.serial_answers(1), strict=True):
@@ -371,6 +371,6 @@ def keeps_answers_apart(case: Case) -> Anomaly | None:
 def answers_like_an_order(case: Case) -> Anomaly | None:
     """An answer whose status shows no error is one that some order gives. It may be a refusal with status 200."""
     for position, answer in enumerate(case.trial.answers if all(case.orders) else ()):
-        if case.has_failed[position] and not (answer.is_error or answer.is_refusal):
+        if case.has_failed[position] and not (answer.is_error or answer.is_refusal or case.has_lost_lock(position)):
             return Anomaly("unusual answer", ["answers"])
     return None

@@ -103,6 +103,10 @@ class Case:
             failed.append(self.normal.has_failed(request, answer) and not is_second)
         return failed
 
+    def has_lost_lock(self, position: int) -> bool:
+        """Return whether a request of a race was held until its lock expired. It may then be refused in any way."""
+        return position == 0 and bool(self.trial.expired_lock)
+
     # Changes.
 
     @cached_property
@@ -147,7 +151,9 @@ class Case:
     def _endings_of_race(self) -> Iterator[tuple[Ending, list[Change]]]:
         trial = self.trial
         orders = [self.model(names, trial.race) for names in (trial.requests, trial.requests[::-1])]
-        for order, has_other_failed in zip(orders, self.has_failed[::-1], strict=False):
+        # Many libraries raise an error at the release of an expired lock. That takes no write back.
+        is_void = [each and not (trial.has_stale_write and n == 0) for n, each in enumerate(self.has_failed)]
+        for order, has_other_failed in zip(orders, is_void[::-1], strict=False):
             alone = order if trial.race == "together" else self.model(trial.requests[:1])
             if has_other_failed and alone:
                 yield Ending.ONE_FAILS, alone.first_changes if alone.race else alone.changes

@@ -12,6 +12,8 @@ from chaosctl.analysis.trials.comparison import Comparison, Mismatch, by_kind, c
 from chaosctl.analysis.trials.normal import Scope, is_among
 from chaosctl.analysis.trials.rows import CALL_LABEL
 
+MAX_DRAWN_TOKENS = 1000
+
 Rule = Callable[[Mismatch], Iterator[Change]]
 
 
@@ -32,6 +34,7 @@ class Excuses:
             self._empty_caches: "",
             self._allowed_duplicates: "",
             self._gaps_in_sequences: "",
+            self._skipped_tokens: "a fencing token in {} skips a number",
             self._second_mails: "after a fault, a mail to {} is sent again",
             self._counted_attempts: "a job in {} counts its attempts",
         }
@@ -86,6 +89,24 @@ class Excuses:
             rows_by_path = {path: [found, usual, *(row for row in samples if path in row.cells)] for path in paths}
             if all(map(_names_newest_row, rows_by_path, rows_by_path.values())):
                 yield from (found, usual)
+
+    def _skipped_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
+        """An attempt that fails has drawn a fencing token too. Columns that copy the token are then higher as well."""
+        locks = filter(None, (self.warm_up.request(name).lock for name in self.trial.requests))
+        tokens = {token for lock in locks for token in lock.tokens}
+        drawn, usually_drawn = (_numbers_drawn(tokens, rows) for rows in (self.trial.changes, self.usual))
+
+        def is_token(found: Change, usual: Change, path: str) -> bool:
+            new, usual_new = (each.cells.get(path, (None, None))[1] for each in (found, usual))
+            is_copy = new in drawn and usual_new in usually_drawn and found.step_at(path) > usual.step_at(path)
+            return is_copy or (found.table, path) in tokens
+
+        for found, usual, paths in self._pairs(mismatch) if tokens else ():
+            if paths and all(is_token(found, usual, path) for path in paths):
+                yield from (found, usual)
+        for found in mismatch.surplus if not self.usual else ():
+            if found.cells and all((found.table, path) in tokens for path in found.cells if path != "expires"):
+                yield found
 
     def _second_mails(self, mismatch: Mismatch) -> Iterator[Change]:
         """SMTP has no idempotency key. Whoever does not know whether a mail has arrived must send it again."""
@@ -171,6 +192,16 @@ class Excuses:
             if alike := missing[kind_of(found)]:
                 usual = alike.pop()
                 yield found, usual, self.comparison.different_paths(found, usual)
+
+
+def _numbers_drawn(tokens: set[tuple[str, str]], rows: list[Change]) -> set[float]:
+    """Return the values through which these counters have gone."""
+    numbers: set[float] = set()
+    for row in rows:
+        for path, (_old, new) in row.cells.items():
+            if (row.table, path) in tokens and isinstance(new, float):
+                numbers.update(new - back for back in range(int(min(row.step_at(path), MAX_DRAWN_TOKENS))))
+    return numbers
 
 
 def _names_newest_row(path: str, rows: list[Change]) -> bool:

@@ -54,7 +54,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
             checks += _other_checks(runs[number], own)
     gaps = list(dict.fromkeys([*gaps, *account.gaps]))
     notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused)]
-    notes += filter(None, (not_outlasted(each.trial) for each in judgements))
+    notes += filter(None, (not_outlasted(each.trial) for each in judgements if not each.symptom))
     tried = sum(not each.trial.missed for each in judgements)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
     exit_code = exit_code_for(Verdict(verdict), Verdict(expect.verdict))

@@ -5,8 +5,25 @@ from chaosctl.analysis.history.trials import Trial
 TIMER_ADVICE = "Shorten that timer for the test, or raise recovery_timeout."
 
 
+def how_held(trial: Trial) -> list[str]:
+    """Return what a finding says about the hold, with the usual remedy."""
+    held = f"{_label(trial)} was held for {trial.held_s:g} s"
+    if trial.expired_lock:
+        return [
+            f"{held}. The lock {trial.expired_lock} expired during that stall, and a second request got through.",
+            "Any lock that expires can be outlasted. Guard the write with a fencing token or a conditional write.",
+        ]
+    if trial.until == "poll":
+        return [f"{held}, while a later row was committed and polled. A reader with `id > position` skips the first."]
+    if trial.until in ("timeout", "compensation"):
+        return [f"{held}: {trial.not_outlasted or 'it arrived after the caller had given up'}."]
+    return []
+
+
 def not_outlasted(trial: Trial) -> str:
     """Return the sentences about a timer that a trial has waited for in vain, or ""."""
+    if trial.until and trial.missed:
+        return f"A late {_label(trial)} in {trial.requests[0]}: {trial.missed}."
     if not trial.not_outlasted:
         return ""
     return f"A late {_label(trial)} in {trial.requests[0]}: {trial.not_outlasted}. {TIMER_ADVICE}"

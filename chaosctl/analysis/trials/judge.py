@@ -10,6 +10,7 @@ from chaosctl.analysis.history.effects import all_final_traces
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.trials import (
+    Change,
     RestartSampled,
     Sample,
     Sampled,
@@ -78,7 +79,14 @@ class Judge(Normal):
         tables = {table for table in filled if is_among(table, {*polled, *request.writes})}
         if symptom and not symptom.remains and request.is_async and not trial.race:
             tables |= {row.table for row in rows if row.table in symptom.subjects and is_among(row.table, polled)}
+            tables |= self._ahead_of_cursors(request.name, rows)
         return sorted(tables)
+
+    def _ahead_of_cursors(self, request: str, rows: list[Change]) -> set[str]:
+        """Return the polled tables with a new row whose key a reader usually notes, and has not noted yet."""
+        noted = [_noted_tables(sample.changes) for sample in self.samples_of([request])]
+        behind = set(self.warm_up.polled if noted else ()).intersection(*noted) - _noted_tables(rows)
+        return {row.table for row in rows if row.verb == "new" and is_among(row.table, behind)}
 
 
 def judge_trials(recording: Recording, ignore: Sequence[str]) -> tuple[Judge, list[Judgement]]:
@@ -108,6 +116,10 @@ def _ending(case: Case) -> TrialEnding:
         return "unclear" if fit.doubtful.changes else "undone"
     is_turned_down = any(set(trial.requests) <= set(states.aborting) for states in case.states.values())
     return "undone" if fit.ending is Ending.NOTHING or is_turned_down else "done"
+
+
+def _noted_tables(rows: list[Change]) -> set[str]:
+    return {table for row in rows for tables in row.newest_of.values() for table in tables}
 
 
 def _remarks(case: Case) -> Iterator[str]:

@@ -10,6 +10,7 @@ from chaosctl.analysis.history.trials import TracedId, Trial
 from chaosctl.analysis.trials.checks import Anomaly, Name
 from chaosctl.analysis.trials.differences import Difference, difference_at, differences_of
 from chaosctl.analysis.trials.endings import Case, Ending
+from chaosctl.analysis.trials.holds import how_held
 
 LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
 DEADLINE_ADVICE = "It was still missing when chaosctl stopped waiting. If it may take longer, raise expect.deadline."
@@ -158,7 +159,7 @@ def symptom_of(anomaly: Anomaly, case: Case) -> Symptom:
     symptom = Symptom(
         kind=_kind(words.kind, case),
         title=words.title.format_map(facts),
-        details=_details(anomaly, case),
+        details=_details(anomaly, case) + (how_held(case.trial) if differences or case.trial.race else []),
         subjects=subjects,
         differences=differences,
         reference=anomaly.ending.value,
@@ -257,7 +258,8 @@ def _how_sent(trial: Trial) -> str:
         "together": f"sent together with {trial.requests[-1]}",
         None: "sent again after an error" if len(trial.answers) > 1 else f"answered with {status}",
     }
-    return f"{trial.requests[0]}, {how[trial.race]}"
+    stall = f", with a stall of {trial.held_s:.0f} s that outlasted its lock" if trial.expired_lock else ""
+    return f"{trial.requests[0]}, {how[trial.race]}{stall}"
 
 
 def _assertion(lines: list[str]) -> str:

@@ -62,11 +62,18 @@ class Relay:
         self._file_numbers = count()
 
     async def send(
-        self, request: Request, node: str, *, is_probe: bool = False, refusals: list[int] | None = None
+        self,
+        request: Request,
+        node: str,
+        *,
+        is_probe: bool = False,
+        refusals: list[int] | None = None,
+        patience_s: float = 0,
     ) -> Reply:
         """Send a request once. Metrics ignore a probe.
 
         `refusals` are the statuses with which a healthy application says "no" to a scenario. Default: nearly all 4xx.
+        A request of a scenario waits for `patience_s` beyond `workload.timeout`.
         """
         request.log_mark = LogMark(self._members)
         if request.http is None:
@@ -84,9 +91,12 @@ class Relay:
                 "response_file": str(response_file),
                 "refusals": refusals,
                 "expected": request.expected,
+                "patience_s": patience_s,
             }
             invocation = self._workload.of_scenario(request.name, request.key, node, extra)
-            row = await self._clients.complete(msgspec.structs.replace(invocation, probe=is_probe))
+            row = await self._clients.complete(
+                msgspec.structs.replace(invocation, probe=is_probe, patience_s=patience_s)
+            )
             # The adapter may have got a response that a fault has then kept from the client.
             has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))
             request.is_cut_off = not has_response and time.monotonic() - sent_s >= self._timeout_s

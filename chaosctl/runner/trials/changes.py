@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl, unquote
 import msgspec
 import trio
 
-from chaosctl.analysis.history.trials import Cell, Change
+from chaosctl.analysis.history.trials import Cell, Change, Moment
 from chaosctl.analysis.trials.normal import bare_name
 from chaosctl.analysis.trials.rows import CALL_LABEL, NEW_ROW, Flattener, Row, Trait
 from chaosctl.analysis.trials.views import LONG_STEP_S
@@ -107,6 +107,21 @@ class ChangeWatcher:
                 return []
             changes += self._changed_rows(service, rows, flattener)
         return [self._with_newest_rows(change) for change in changes if change]
+
+    def new_times_s(self) -> dict[tuple[str, str], float]:
+        """Return the times that the last reading has found new, by table and path. So is the expiry of a new key."""
+        flattener, times_s = self.flattener(), {}
+        for service, server in self._servers.items():
+            is_redis = service in self._redises
+            for table, old, new in islice(server.changed_rows(), MAX_CHANGES):
+                if new is None or (is_redis and old):
+                    continue
+                name = self._key_name(new) if is_redis else self._name(service, table)
+                before = flattener.cells(old or {})
+                for path, cell in flattener.cells(new).items():
+                    if isinstance(cell, Moment) and cell != before.get(path):
+                        times_s[name, path] = cell.at_s
+        return times_s
 
     def _name(self, service: str, table: str) -> str:
         return f"{service}/{table}" if len(self._servers.keys() - self._redises) > 1 else table

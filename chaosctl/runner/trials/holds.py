@@ -5,26 +5,34 @@ We do not guess that time, but watch for its effect, for at most `recovery_timeo
     until           the message is delivered when
     timeout         its caller has given up, and the retry or the compensation is over
     compensation    the same, but the first retries are held too, so that the caller runs out of them
+    lock-expiry     the lock of its sender is gone (`locks.py`), and the second request of a race has got through
+    poll            the second request of a race has committed, and a program has polled its rows
 """
 
 from collections.abc import Callable
+from itertools import dropwhile
 
 import trio
 
-from chaosctl.analysis.history.trials import Trial
+from chaosctl.analysis.history.trials import CLIENTS, KnownLock, Trial, UsualMessage
 from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.trials.playback import Step
 from chaosctl.runner.trials.samples import MIN_WORK_PAUSE_NS, Sampler
 from chaosctl.services.traffic.labels import AnswerKind
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_HELD_RETRIES = 4
+
+EXPIRY_MARGIN_NS = NS_PER_S
+"""A program may compare whole seconds."""
 
 
 class Hold:
     """The held message of one trial, which has begun at `since_ns`. It writes how the wait has ended to `trial`."""
 
-    def __init__(self, trial: Trial, step: Step, sampler: Sampler, since_ns: int) -> None:
+    def __init__(self, trial: Trial, step: Step, sampler: Sampler, since_ns: int, replies: list[Reply]) -> None:
+        self._replies = replies
         self.is_released = trio.Event()
         self._trial = trial
         self._step = step
@@ -34,6 +42,9 @@ class Hold:
         self._clock = sampler.client.clock
         self._timeout_ns = sampler.application.timeout_ns
         self._given_up_ns = 0
+        self._request = sampler.judge.warm_up.request(step.name)
+        self.patience_s = (self._timeout_ns + 4 * self._client.wait_limit_ns) / NS_PER_S if trial.until else 0
+        """How much longer the clients of a race wait. Without an answer, a lost update would look like a failure."""
 
     def messages(self) -> list[LabelledMessage]:
         """Return the message that the fault holds, and those that are held with it."""
@@ -71,6 +82,67 @@ class Hold:
         await self._clock.wait_while(lambda: not has_happened(), timeout_ns=left_ns)
         return has_happened()
 
+    # Races.
+
+    async def outlast_lock(self) -> None:
+        """Wait until the lock is gone, if `until` says so. A holder that stalls cannot extend it either."""
+        lock, messages = self._request.lock, self.messages()
+        if not (self._trial.until == "lock-expiry" and lock and messages):
+            return
+        if to_ns(lock.lasts_s) > self._timeout_ns + EXPIRY_MARGIN_NS:
+            self._trial.not_outlasted = f"{lock.name} lasts {lock.lasts_s:.0f} s, and was not outlasted"
+            return
+        has_expired = trio.Event()
+        # A late UPDATE would bring a row back to life. A key stays gone, and its connection is often the only one.
+        is_row = any(each.is_sql and lock.name in each.writes for each in self._request.messages)
+
+        def hold_extension(message: LabelledMessage) -> None:
+            if message.source == messages[0].source and lock.name in map(self._client.name_of, message.writes):
+                message.hold = self.is_released.wait if is_row else has_expired.wait
+                message.faults |= messages[0].faults
+
+        with self._client.watching(hold_extension):
+            await self._clock.sleep((to_ns(lock.lasts_s) or self._timeout_ns) + EXPIRY_MARGIN_NS)
+        has_expired.set()
+        self._trial.expired_lock = lock.name
+
+    async def let_through(self, second: Step, sent_ns: int, is_answered: Callable[[], bool]) -> None:
+        """With `until`, wait for all work of the second request. A careful program may rightly keep it waiting."""
+        client, trial, lock = self._client, self._trial, self._request.lock
+        if not trial.until or trial.not_outlasted:
+            return
+        await self._clock.wait_while(lambda: not is_answered(), timeout_ns=client.wait_limit_ns)
+        await client.wait_for_messages(
+            sent_ns, second.background_work, client.wait_limit_ns + self._sampler.work_pause_ns
+        )
+        await client.wait_for_quiet(second.quiet_ns)
+        if trial.expired_lock and lock and not lock.lasts_s and client.missing_since(sent_ns, second.work):
+            trial.not_outlasted = f"{lock.name} kept a second request out for {self._timeout_ns // NS_PER_S} s"
+            trial.expired_lock = ""
+
+    def has_stale_write(self, later: list[LabelledMessage]) -> bool:
+        """Return whether all work from the held write on went as usual. The answer to a script does not show that."""
+        lock = self._request.lock
+        if not (self._trial.expired_lock and lock and (work := self._work_under(lock))):
+            return False
+        if any(each.label.startswith("script") or "()" in "".join(each.writes) for each in work):
+            return False
+        kind_of = self._client.kind_of
+        seen = set(map(kind_of, [*self.messages(), *later]))
+        changes = [each for each in later if each.commits and not each.is_answer]
+        is_taken_back = any(kind_of(each) not in self._step.commits for each in changes)
+        return not is_taken_back and all((each.source, each.dest, each.label) in seen for each in work)
+
+    def _work_under(self, lock: KnownLock) -> list[UsualMessage]:
+        """Return the usual messages of the held write's transaction and of the later ones, but for the release."""
+        held = *self._client.kind_of(self.messages()[0]), self._trial.fault["when"].get("nth", 1)
+        rest = list(
+            dropwhile(lambda each: (each.source, each.dest, each.label, each.nth) != held, self._request.messages)
+        )
+        releases = {each.exchange for each in rest if lock.name in each.writes} - {each.exchange for each in rest[:1]}
+        committing = {each.exchange for each in rest if each.commits and each.caller != CLIENTS} - releases
+        return [each for each in rest if each.exchange in committing]
+
     # The timeout of a caller.
 
     async def _outlast_wait_for_answer(self, held: LabelledMessage) -> None:
@@ -84,6 +156,8 @@ class Hold:
             await self._wait_until(lambda: self._is_followed_up(held) or self._is_forgotten(), held)
         within = f"within {(self._clock.now_ns() - held.time_ns) // NS_PER_S} s"
         if self._is_followed_up(held):
+            if self._trial.until == "compensation":  # After a recovery job, the caller itself may compensate again.
+                await self._wait_until(self._has_given_up, held)
             await client.wait_for_quiet(max(MIN_WORK_PAUSE_NS, self._step.quiet_ns))
         elif not self._has_given_up():
             self._trial.not_outlasted = f"{caller} did not give up on {callee} {within}"
@@ -95,12 +169,15 @@ class Hold:
         if self._trial.until != "compensation" or self._client.kind_of(message) != self._client.kind_of(held):
             return
         has_time = message.time_ns - held.time_ns < self._timeout_ns // 2
-        if has_time and message.body == held.body and len(self.messages()) <= MAX_HELD_RETRIES:
+        if has_time and (held.is_abandoned or message.body == held.body) and len(self.messages()) <= MAX_HELD_RETRIES:
             message.hold = held.hold
             message.faults |= held.faults
 
     def _has_given_up(self) -> bool:
-        return all(message.is_abandoned for message in self.messages())
+        """A caller may only answer its client, and leave its connection open, as with gRPC or `Promise.race`."""
+        held = self.messages()
+        is_awaited = self._client.kind_of(held[0]) not in self._step.background_work
+        return all(each.is_abandoned for each in held) or (is_awaited and any(each.response for each in self._replies))
 
     def _is_followed_up(self, held: LabelledMessage) -> bool:
         """Return whether the callee has been asked for another change: by the caller, a recovery job or a broker."""

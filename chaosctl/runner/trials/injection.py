@@ -59,7 +59,7 @@ class Injection:
         trial.sample_count = len(self._sampler.judge.samples)
         trial.key = self._requests[0].key
         self._planned = self._schedule.add(fault)
-        self._hold = Hold(trial, self.steps[0], self._sampler, self.since_ns)
+        self._hold = Hold(trial, self.steps[0], self._sampler, self.since_ns, self.replies)
         self._planned.hold = self._hold.is_released.wait if trial.race or trial.until else None
         if trial.race:
             await self._race()
@@ -176,16 +176,19 @@ class Injection:
         replies: dict[int, Reply] = {}
 
         async def send(position: int) -> None:
-            replies[position] = await self._client.send(self._requests[position], replica=position)
+            request = self._requests[position]
+            replies[position] = await self._client.send(request, position, patience_s=self._hold.patience_s)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(send, FIRST)
             await self._clock.wait_while(lambda: not self._has_begun and FIRST not in replies)
             await self._wait_for_trigger()
+            await self._hold.outlast_lock()
             held_ns = self._clock.now_ns()
             if self._has_begun:
                 nursery.start_soon(send, SECOND)
                 await self._wait_for_second(replies, held_ns)
+                await self._hold.let_through(self.steps[SECOND], held_ns, lambda: SECOND in replies)
             during_hold = self._client.activity_since(held_ns)
             held = self._hold.messages()[:1]
             has_overtaken = _has_overtaken(held, during_hold, is_answered=SECOND in replies)
@@ -200,6 +203,8 @@ class Injection:
             self.trial.is_serialized = True
         if SECOND in replies and replies[SECOND].row.time > released_ns:
             during_hold += _rest_of_second(during_hold, later, replies[SECOND])
+        else:
+            self.trial.has_stale_write = self._hold.has_stale_write(later)
         self.trial.second_messages = [message.id for message in during_hold[:MAX_RECORDED_MESSAGES]]
 
     async def _wait_for_second(self, replies: dict[int, Reply], since_ns: int) -> None:

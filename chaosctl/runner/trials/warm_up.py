@@ -22,6 +22,7 @@ from chaosctl.faults.network.labelled import LabelledMessage, common_label
 from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.trials.background import IDLE_NS, PAUSE_FACTOR, Background, longest_pause_ns
 from chaosctl.runner.trials.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKind
+from chaosctl.runner.trials.locks import find_lock
 from chaosctl.runner.trials.playback import Diverged, Scenario, Step
 from chaosctl.runner.trials.prediction import Transcript, learn
 from chaosctl.runner.trials.samples import AFTERMATH_NS, SAMPLE_COUNT, Observation, Sampler
@@ -91,6 +92,7 @@ class WarmUpRun:
             for observation in self._observations[step]:
                 sampler.add(sampler.sample_of([step], None, observation))
             warm_up.requests.append(await self._describe_request(step))
+            await self._find_lock(step)
         self._say("pairing neighbouring requests")
         for scenario in sampler.scenarios:
             await self._find_neighbours(scenario)
@@ -295,6 +297,14 @@ class WarmUpRun:
             seen = {each.outcome for each in self._observations[step]}
             outcomes = [] if None in seen else sorted(filter(None, seen))
         return outcomes if len(outcomes) > 1 else []
+
+    async def _find_lock(self, step: Step) -> None:
+        request = self._warm_up.request(step.name)
+        messages = usual_messages([each.messages for each in self._observations[step]], self._client)
+        try:
+            request.lock = await find_lock(self._sampler, step, request, messages)
+        except Diverged as error:
+            self._warm_up.notes.append(f"Whether {step.name} takes a lock that expires: {error}.")
 
     async def _samples_by_outcome(self, step: Step, outcomes: list[str]) -> list[list[Observation]]:
         """Take samples until each outcome has enough. Return those of each that has, or else all as one group."""

@@ -401,7 +401,8 @@ class Clients:
         now_ns = self._clock.now_ns()
         # The timeout starts now, even if the operation has waited in the backlog. Its answer may then come too late to
         # count as available, but it still tells the checks whether the operation took effect.
-        timer = self._clock.call_at(now_ns + self._timeout_ns, lambda: self._time_out(client))
+        timeout_ns = self._timeout_ns + to_ns(due.invocation.patience_s)
+        timer = self._clock.call_at(now_ns + timeout_ns, lambda: self._time_out(client))
         client.pending = PendingOperation(
             client, due.invocation, node, sent_ns=now_ns, cancel_timeout=timer.cancel, lag_ns=due.lag_ns
         )

@@ -79,6 +79,8 @@ class Invocation(msgspec.Struct, frozen=True):
     """Whether it is an extra operation that tests the system around a fault, or a retry. Metrics ignore probes."""
     retries: int = 0
     """How often it has been sent before."""
+    patience_s: float = 0
+    """How much longer than `workload.timeout` its client waits."""
 
 
 class Outcome(msgspec.Struct, frozen=True):

@@ -12,6 +12,7 @@ The faults test *programs*, the services that run the user's code, and not datab
                         status      503 for each kind of call to a stub
                         delay       of a commit, so that a worker can act before it
                         race        held before a write or lock that may rely on an earlier read
+    each kind of call   hold        until its caller gives up, its lock expires, or a later row is polled (`holds.py`)
     once                for each link a reset and a burst of them, for each service a crash, and for each stub an answer
                         that never comes. Where a worker waits for jobs, a half-open connection and an outage.
 
@@ -29,6 +30,7 @@ from chaosctl.analysis.history.trials import CLIENTS, KnownRequest, UsualMessage
 from chaosctl.experiment.model import Race
 from chaosctl.experiment.services.default_plan import BURST_RESETS, OUTAGE_S
 from chaosctl.experiment.values import duration_text
+from chaosctl.search.application.holds import LongHold, long_holds
 from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST, asked_label
 
 RESTART_AFTER = "10ms"
@@ -65,7 +67,7 @@ def default_plan(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[Plan
                     trials += pair
         by_request.append(trials)
 
-    plan = _in_turns(by_request)
+    plan = _with_long_holds(warm_up, planners, _in_turns(by_request))
     plan = _kinds_in_turns(
         [*plan, *_once_per_link(warm_up, planners, plan), *_once_per_service(warm_up, planners, plan)]
     )
@@ -220,17 +222,21 @@ class _Planner:
         is_call = not (message.is_answer or message.is_delivery) and message.caller != CLIENTS
         return is_call and bool(self._program_of(message)) and bool(message.commits or message.writes or message.locks)
 
-    def _race(self, message: UsualMessage, race: Race, other: "_Planner | None" = None) -> PlannedTrial:
+    def _race(
+        self, message: UsualMessage, race: Race, other: "_Planner | None" = None, until: str = ""
+    ) -> PlannedTrial:
         """Return a race. On a shared connection, only a hold of the answer before lets the second request through."""
         keys = {"race": race} | ({"with": other.request.name} if other else {})
         action = f"race with {other.request.name}, held" if other else f"race ({race}), held"
+        if until:
+            keys["until"], action = until, f"{action} until {until}"
         trial = self.trial("delay", message, action, **keys)
-        trial.covers = "" if other else f"{self.request.name}, {race}"
+        trial.covers = "" if other or until else f"{self.request.name}, {race}"
         messages = self.messages if message in self.messages else self.request.messages_if_first
         answers = [
             each for each in messages[: messages.index(message)] if each.is_answer and each.dest == message.source
         ]
-        if answers:
+        if answers and until != "poll":
             trial.fallback = self.trial("delay", answers[-1], action, **keys)
             trial.fallback.covers = trial.covers
         return trial
@@ -254,6 +260,12 @@ class _Planner:
         trial = self.trial("crash", message, f"{action} of {service}", target=service, restart_after=length)
         trial.is_long = is_outage
         return trial
+
+    def long_hold(self, hold: LongHold) -> PlannedTrial:
+        if not hold.race:
+            return self.trial("delay", hold.message, f"hold until {hold.until}", until=hold.until)
+        other = _Planner(self._warm_up, self._warm_up.request(hold.other)) if hold.other else None
+        return self._race(hold.message, hold.race, other, hold.until)
 
     def _delay(self, message: UsualMessage) -> PlannedTrial:
         """Return a delay. That of a worker with replicas is long, so that its lease on a job may expire meanwhile."""
@@ -339,6 +351,15 @@ def _planners(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[_Planne
         or planner.request.neighbours
         or any(message.commits for message in planner.messages)
     ]
+
+
+def _with_long_holds(warm_up: WarmUp, planners: list[_Planner], plan: list[PlannedTrial]) -> list[PlannedTrial]:
+    """Add the holds with `until`. Each takes the place of a fixed delay of its message, unless it may be missed."""
+    chosen = long_holds(warm_up, [planner.request for planner in planners])
+    holds = [_Planner(warm_up, hold.request).long_hold(hold) for hold in chosen]
+    places = [(each.fault["request"], each.fault["when"]) for each in holds if "race" not in each.fault]
+    weaker = [each for each in plan if "amount" in each.fault and (each.fault["request"], each.fault["when"]) in places]
+    return holds + [trial for trial in plan if trial not in weaker]
 
 
 def _once_per_link(warm_up: WarmUp, planners: list[_Planner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:

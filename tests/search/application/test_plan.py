@@ -7,7 +7,7 @@ import pytest
 from chaosctl.analysis.history.trials import CLIENTS, KnownRequest, KnownService, UsualMessage, WarmUp
 from chaosctl.search.application.plan import default_plan, thorough_additions
 
-ROLES = {"api": "api", "worker": "worker", "db": "server", "queue": "server", "bank": "stub"}
+ROLES = {"api": "api", "wallet": "api", "worker": "worker", "db": "server", "queue": "server", "bank": "stub"}
 _exchanges = count(1)
 
 

@@ -171,7 +171,7 @@ def _relay(session: HttpSession, operation: Operation) -> str:
     except FileNotFoundError:
         raise Refused("the client had given up") from None
     try:
-        response = session.relay(request)
+        response = session.relay(request, operation.get("patience_s", 0))
     except Indeterminate as error:  # Its text has the whole URL, which may have a token.
         raise Indeterminate(f"no answer: {error.__cause__}") from error
     if Path(operation["file"]).exists():

@@ -68,9 +68,14 @@ class HttpSession:
         ) as slow_client:
             return self._send_with(slow_client, request, values, MAX_REDIRECTS)
 
-    def relay(self, request: RelayedRequest) -> Response:
+    def relay(self, request: RelayedRequest, patience_s: float) -> Response:
         """Send a request of a scenario. Logins, cookies and redirects are the scenario's business."""
-        return self._relay_client.send(request.method, self._origin + request.target, request.headers, request.body)
+        parts = request.method, self._origin + request.target, request.headers, request.body
+        if not patience_s:
+            return self._relay_client.send(*parts)
+        self._relay_client.close()  # A single-threaded server must be free for another connection.
+        with closing(HttpClient(self._timeout_s + patience_s, self._options.ca_file, self._options.tls_name)) as client:
+            return client.send(*parts)
 
     def open_socket(self) -> socket.socket:
         return self._relay_client.open_socket(self._origin)
