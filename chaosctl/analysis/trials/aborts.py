@@ -209,13 +209,24 @@ class Remains:
 
     def _may_belong_to_record(self, row: Change) -> bool:
         """A mail cannot be taken back. A row with an unusual number may keep the status of the answer."""
-        if not self.possible_records and not self.is_evident:
+        if not (self.possible_records or self.is_evident) or self._is_undone_in_samples(row):
             return False
         has_other_number = any(
             row.step_at(path) not in self._states.done[row.table, path] for path in self._numbers(row)
         )
         is_note = row.store in ("mail", "effect") or row.expires or has_other_number or self._is_log(row)
         return is_note or self._is_outside_steps(row) or bool(self._undone_companions(row))
+
+    def _is_undone_in_samples(self, row: Change) -> bool:
+        """Return whether an abort without any fault takes the one such row back, by its state or by its amount."""
+        for request in self._states.aborting if len(self._usual[kind_of(row)]) == 1 else ():
+            rows = by_kind(self._states.rows_of(request))[kind_of(row)]
+            is_reversed = any(cancel_out(numbers_at(path, rows)) for path in self._numbers(row))
+            if is_reversed or any(
+                set(self._states.other_words(each)) & set(self._states.finished(row)) for each in rows
+            ):
+                return True
+        return False
 
     def _is_outside_steps(self, row: Change) -> bool:
         """An idempotency key is written before the first state, and the row of an inbox with the last."""

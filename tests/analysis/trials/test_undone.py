@@ -163,6 +163,13 @@ def test_giving_up_after_202_is_a_question_unless_the_scenario_does_so_too():
         assert run.fault([STARTED], ACCEPTED, requests=[request]).judgement().ending == "neither"
 
 
+def test_what_the_abort_in_the_scenario_takes_back_is_no_part_of_the_record():
+    refunded = charge("refunded", "captured")
+    run = with_declined([BOOKED, CAPTURED, DEBIT], [FAILED, refunded, DEBIT, BACK], [OK, CONFLICT])
+    assert run.fault([FAILED, refunded, DEBIT], ERROR).verdict() == "not undone: ledger"
+    assert run.fault([FAILED, CAPTURED, DEBIT, BACK], ERROR).verdict() == "not undone: charges"
+
+
 def test_a_success_that_the_scenario_sends_second_may_lose_nothing():
     run = with_declined([trip("failed", "started"), charge("declined", "held")], [BOOKED, CAPTURED], [ACCEPTED] * 2)
     assert run.fault([BOOKED], ACCEPTED, requests=[f"{PAY} #2"]).verdict() != "pass"
