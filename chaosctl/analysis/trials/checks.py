@@ -207,7 +207,9 @@ def ends_like_a_sample(case: Case) -> Anomaly | None:
     for row in wrong.surplus if is_more or abort else ():
         for path in case.unfinished(row):
             state = f"{row.table}.{path} stays {cell_text(row, path)}"
-            return Anomaly("unfinished", facts={"state": state}, rows=wrong, usual=usual, ending=ending)
+            return Anomaly(
+                "unfinished", facts={"state": state, "table": row.table}, rows=wrong, usual=usual, ending=ending
+            )
     if abort:
         return Anomaly("not undone", facts={"left": abort.name}, rows=wrong, usual=usual, ending=ending)
     return Anomaly("too much" if is_more else "too little", rows=wrong, usual=usual, ending=ending)

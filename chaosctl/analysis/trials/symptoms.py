@@ -102,7 +102,7 @@ _WORDS: dict[Name, _Words] = {
     "no samples": _Words("lost", "{sent}: it has no samples."),
     "too much": _Words("doubled", "{sent}: {difference}"),
     "too little": _Words("lost", "{sent}: {difference}"),
-    "unfinished": _Words("unfinished", "{sent}: {state}, so it is neither done nor undone."),
+    "unfinished": _Words("unfinished", "{sent}: {state}. {difference}"),
     "not undone": _Words("not undone", "{sent}: it gave up, but {difference}"),
     "doubtful abort": _Words("undone", "{sent}: it gave up, and left {remains}.", "Is that a right way to give up?"),
     "unknown outcome": _Words("lost", "{sent}: it had {effects}, which fits no outcome."),
@@ -196,7 +196,8 @@ def _kind(kind: SymptomKind, case: Case) -> SymptomKind:
 def _differences(anomaly: Anomaly, case: Case) -> list[Difference]:
     if "path" in anomaly.facts:
         return [difference_at(str(anomaly.facts["path"]), anomaly.rows, case.comparison)]
-    return differences_of(anomaly.rows, anomaly.usual, case.comparison)
+    lines = differences_of(anomaly.rows, anomaly.usual, case.comparison)
+    return sorted(lines, key=lambda line: line.table == anomaly.facts.get("table"))  # The title names that one anyway.
 
 
 def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
