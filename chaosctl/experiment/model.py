@@ -687,6 +687,10 @@ class Match(Table):
     """Number of affected messages. Default: all that follow."""
 
 
+TAKEOVER = "takeover"
+"""The `until` of a trial in which one replica fails."""
+
+
 class FaultTable(Table):
     """The keys of every fault. Each kind has keys of its own.
 
@@ -721,6 +725,12 @@ class FaultTable(Table):
     With `count`, the trial is repeated until it goes wrong."""
     target: str | list[str] | None = None
     """Affected nodes: names, a role, `leader`, `follower`, `random`, `minority`, `all`."""
+    standby: bool = False
+    """With `until = "takeover"`: a standby fails in place of the active replica."""
+
+    def is_failover(self) -> bool:
+        """Return whether it fails one replica in a trial. The runner then decides when it ends."""
+        return getattr(self, "until", None) == TAKEOVER
 
     def target_kinds(self) -> tuple[str, ...]:
         """Return the valid kinds of target: "node", "server" or "service". Empty if the fault takes no target."""

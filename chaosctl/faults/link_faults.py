@@ -284,6 +284,9 @@ class Reset(LinkFault):
     burst: int | None = Field(None, ge=2)
     """Only this many resets per link, at messages of requests, within 10 s. Connections can be opened in between, so a
     pool that leaks one per error runs empty. With only `when`, it hits the messages that are like the trigger."""
+    until: When | Literal["takeover"] | None = None  # type: ignore[assignment]  # Of these faults, only a reset can.
+    """Ends at a message, event or point. In a trial, `takeover` cuts off the replica that sends the message in `when`,
+    until another one takes over."""
 
     def extra_requests(self) -> int:
         return self.burst or 0
@@ -297,6 +300,7 @@ class Reset(LinkFault):
     def impose(self, effect: Effect) -> None:
         """Affect the TCP traffic between nodes, or else the labelled messages in it."""
         effect.reset = self.probability
+        effect.resets_idle = self.is_failover()
         if self.burst is not None:
             _widen_to_burst(effect, self.burst)
         matches_link = effect.matches

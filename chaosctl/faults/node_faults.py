@@ -66,6 +66,8 @@ class Crash(NodeFault):
     kind: Literal["crash"] = "crash"
     restart_after: DurationRange | None = None
     """Time until the restart. Default: when the fault ends."""
+    until: Literal["takeover"] | None = None
+    """In a trial: the replica that sends the message in `when` stays down until another one takes over."""
     disk: DiskAfterCrash = "keep"
     """`lose-unsynced`: a power cut, which only synced writes survive. Patterns lose the others in every crash.
     `lose-tail`: the last syncs are lost too. `wipe`: the disk is empty."""
@@ -134,6 +136,8 @@ class Pause(NodeFault):
     """Stops nodes for `duration`. Their clocks continue, and messages wait for them."""
 
     kind: Literal["pause"] = "pause"
+    until: Literal["takeover"] | None = None
+    """In a trial: the replica that sends the message in `when` stays paused until another one takes over."""
     head_start: Duration = 0.0
     """The nodes are also isolated from the others, and resume this long before that ends. So an old leader meets its
     clients before it hears of the new leader."""

@@ -52,3 +52,17 @@ def test_an_error_points_to_the_trial_file(right, wrong, line_and_message):
 @pytest.mark.parametrize("keys", ['until = "timeout"', 'race = "together"\nwith = "order"', 'race = "twice"'])
 def test_a_delay_that_holds_a_message_needs_no_amount(keys):
     assert load(TRIAL.replace('"reset"', '"delay"') + keys, catalogue()).trials
+
+
+@pytest.mark.parametrize(
+    ("program", "keys", "message"),
+    [
+        ("api", "standby = true", 'needs until = "takeover"'),
+        ("api", 'until = "takeover"', "needs a `target`"),
+        ("api", 'until = "takeover"\ntarget = "api"\nduration = "1s"', "Remove this key"),
+        ("worker", 'until = "takeover"\ntarget = "worker"', "program with `replicas`"),
+    ],
+)
+def test_a_failover_needs_a_message_of_a_program_with_replicas(program, keys, message):
+    with pytest.raises(BadInput, match=message):
+        load(TRIAL.replace('"api"', f'"{program}"') + keys, catalogue())

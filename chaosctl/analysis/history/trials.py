@@ -13,7 +13,7 @@ import msgspec
 
 from chaosctl.analysis.history.effects import Contract
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.experiment.model import Race
+from chaosctl.experiment.model import TAKEOVER, Race
 
 CLIENTS = "clients"
 """Takes the place of a service's name if a message comes from a client or goes to one."""
@@ -228,6 +228,14 @@ class KnownService(Record, kw_only=True):
     """For a server that is set up to lose acknowledged data in a crash."""
     is_readable: bool = False
     """For a server: whether chaosctl reads its data or its queues."""
+    has_standby: bool = False
+    """Whether one replica did all work in the background, and polled in another way than the rest."""
+    leases: list[str] = []
+    """The tables and keys that it writes when idle or elected, and that no request changes. Heartbeats too."""
+
+    @property
+    def may_have_leader(self) -> bool:
+        return self.has_standby or bool(self.leases)
 
 
 class KnownEffect(Record, kw_only=True):
@@ -298,6 +306,15 @@ class InDoubt(Record, kw_only=True):
     """Whether the application's recovery had its whole time."""
 
 
+class Absence(Record, kw_only=True):
+    """One replica was paused, cut off or down."""
+
+    node: str
+    length_s: float = 0.0
+    takeover_s: float | None = None
+    """After what time another one acted in its place."""
+
+
 class Trial(Record, kw_only=True):
     """What the runner saw during one trial."""
 
@@ -346,6 +363,9 @@ class Trial(Record, kw_only=True):
     has_scenario_timed_out: bool = False
     """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
     outage: Outage | None = None
+    absence: Absence | None = None
+    is_follow_up: bool = False
+    """Whether this is the second record of a failover: of one more request, after the replica has come back."""
     messages: list[int] = []
     second_messages: list[int] = []
     """The IDs of all its messages, and of those of the second request of a race."""
@@ -355,6 +375,19 @@ class Trial(Record, kw_only=True):
         """What its message is held for, or ""."""
         until = self.fault.get("until")
         return until if isinstance(until, str) else ""
+
+    @property
+    def is_failover(self) -> bool:
+        return self.until == TAKEOVER
+
+    @property
+    def hits_active_replica(self) -> bool:
+        """False for a standby and in a follow-up, where the active replica's message is only held."""
+        return self.is_failover and not (self.is_follow_up or self.fault.get("standby"))
+
+    @property
+    def has_stalled_leader(self) -> bool:
+        return self.hits_active_replica and self.fault.get("kind") == "pause"
 
     @property
     def has_broken_something(self) -> bool:

@@ -17,6 +17,7 @@ violations of it in 12 shops.
                 checks.py         one check for each property. It returns an *anomaly*.
     wording     differences.py    a mismatch as a table
                 symptoms.py       an anomaly in sentences: its *symptom*
+                takeovers.py      what happened while a replica was away
     deciding    judge.py          the verdict on one trial
                 causes.py         groups the trials that went wrong
                 findings.py       decides on each group, after its repetition

@@ -79,14 +79,14 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
         symptom = replace(symptom, details=[why, *symptom.details]) if why else symptom
     elif symptom.kind == "stuck":
         kind = "resets" if trial.fault.get("burst") else trial.fault.get("kind")
-        what = f"crash of {crashed}" if crashed else f"{kind}{_link(trial, warm_up)}"
+        what = f"{kind} of {crashed}" if crashed else f"{kind}{_link(trial, warm_up)}"
         cause = key = Cause(f"stuck after {what}")
     elif symptom.kind == "scenario fails":  # It has no subjects that could tell two bugs apart.
         cause = key = Cause(f"{key.name} after a {'race' if trial.race else f'fault{_link(trial, warm_up)}'}")
     elif symptom.remains:  # An answer allows exactly one ending.
         cause = key = Cause(f"{request}, undone with {symptom.remains}")
-    elif symptom.kind == "race" and trial.expired_lock:  # Whoever accepts that risk still needs a lock that works.
-        cause = key = Cause(f"{request}, expired lock", subjects)
+    elif stall := _stall(trial, symptom):  # Whoever accepts that risk still needs a lock that works.
+        cause = key = Cause(f"{request}, {stall}", subjects)
     elif symptom.kind in _SHARED_CAUSES:
         cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
     return Suspect(
@@ -112,6 +112,12 @@ _SHARED_CAUSES: dict[SymptomKind, str] = {
     "varies more": "varies more",
 }
 """These often come from code that requests share, such as a feed or a log. So their cause names no request."""
+
+
+def _stall(trial: Trial, symptom: Symptom) -> str:
+    if symptom.kind == "race" and trial.expired_lock:
+        return "expired lock"
+    return "stale leader" if symptom.kind == "doubled" and trial.has_stalled_leader else ""
 
 
 def _link(trial: Trial, warm_up: WarmUp) -> str:

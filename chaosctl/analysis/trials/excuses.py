@@ -110,7 +110,9 @@ class Excuses:
 
     def _second_mails(self, mismatch: Mismatch) -> Iterator[Change]:
         """SMTP has no idempotency key. Whoever does not know whether a mail has arrived must send it again."""
-        if self.trial.has_broken_something:
+        trial = self.trial
+        is_only_held = trial.has_stalled_leader or (trial.is_failover and not trial.hits_active_replica)
+        if trial.has_broken_something and not is_only_held:
             yield from (change for change in self._copies(mismatch) if change.store == "mail")
 
     def _counted_attempts(self, mismatch: Mismatch) -> Iterator[Change]:

@@ -16,11 +16,12 @@ from chaosctl.analysis.history.event_types.runner import CallRefused, Unlabelled
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, Search, TriedRequest
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.trials import KnownRequest, WarmUp
+from chaosctl.analysis.history.trials import KnownRequest, Trial, WarmUp
 from chaosctl.analysis.trials.accounting import Account
 from chaosctl.analysis.trials.findings import count_endings, findings_of
 from chaosctl.analysis.trials.holds import not_outlasted
 from chaosctl.analysis.trials.judge import Judgement, judge_trials
+from chaosctl.analysis.trials.takeovers import takeover_remarks, untested_failovers
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
@@ -54,8 +55,9 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
             checks += _other_checks(runs[number], own)
     gaps = list(dict.fromkeys([*gaps, *account.gaps]))
     notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused)]
-    notes += filter(None, (not_outlasted(each.trial) for each in judgements if not each.symptom))
-    tried = sum(not each.trial.missed for each in judgements)
+    trials = [each.trial for each in judgements]
+    notes += [*_timers_not_outlasted(judgements), *untested_failovers(trials, warm_up)]
+    tried = _count_tried(trials)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
     exit_code = exit_code_for(Verdict(verdict), Verdict(expect.verdict))
     return ApplicationExploration(
@@ -72,7 +74,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         endings=count_endings(judgements, warm_up, expect.accept),
         findings=findings,
         accepted=list(_accepted_lines(expect.accept, accepted)),
-        remarks=[*search.remarks, *_remarks(judgements)],
+        remarks=[*search.remarks, *takeover_remarks(trials, warm_up), *_remarks(judgements)],
         gaps=gaps,
         not_tested=[*_not_raced(search, tested, judgements), *dict.fromkeys(notes), NEVER_TESTED],
         not_compared=account.not_compared(),
@@ -131,6 +133,14 @@ def _remarks(judgements: Iterable[Judgement]) -> list[str]:
 
 
 # What was tried, and what was not.
+
+
+def _count_tried(trials: list[Trial]) -> int:
+    return sum(not (trial.missed or trial.is_follow_up) for trial in trials)
+
+
+def _timers_not_outlasted(judgements: list[Judgement]) -> Iterator[str]:
+    return filter(None, (not_outlasted(each.trial) for each in judgements if not each.symptom))
 
 
 def _replaced(search: Search) -> list[str]:

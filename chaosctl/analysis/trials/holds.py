@@ -22,7 +22,7 @@ def how_held(trial: Trial) -> list[str]:
 
 def not_outlasted(trial: Trial) -> str:
     """Return the sentences about a timer that a trial has waited for in vain, or ""."""
-    if trial.until and trial.missed:
+    if trial.until and trial.missed and not trial.is_failover:
         return f"A late {_label(trial)} in {trial.requests[0]}: {trial.missed}."
     if not trial.not_outlasted:
         return ""

@@ -21,6 +21,7 @@ class LeftOut(StrEnum):
     """Why a change is not compared, as the report says it."""
 
     IDLE = "What the idle application changes too"
+    LEASE = "Leases and heartbeats of replicas"
     QUEUE = "Redis keys that may be a queue"
     LATE_WORK = "Rows of earlier requests whose work may have been late"
     NOT_ALWAYS = "Rows of earlier requests that sometimes change without a fault"
@@ -170,6 +171,8 @@ class Scope:
             return LeftOut.QUEUE
         if self._is_idle(change):
             return LeftOut.IDLE
+        if self._is_lease(change):
+            return LeftOut.LEASE
         if self._is_others(change):
             in_samples = (row for sample in self._samples for row in sample.changes if row.is_foreign)
             if _resembles(change, [*self._sometimes, *in_samples]):
@@ -184,6 +187,11 @@ class Scope:
         """A row with a request's ID is no heartbeat, unless the idle application writes rows with IDs too."""
         has_id = change.is_foreign or (change.has_own_id and change.verb == "new")
         return _resembles(change, (each for each in self._warm_up.idle_changes if each.is_foreign or not has_id))
+
+    def _is_lease(self, change: Change) -> bool:
+        """Its holder and its term change only in a takeover, which any fault may cause."""
+        leases = [name for service in self._warm_up.services.values() for name in service.leases]
+        return not (change.is_foreign or change.has_own_id) and is_among(change.table, leases)
 
     def _is_others(self, change: Change) -> bool:
         return change.is_foreign and kind_of(change) not in self._shared

@@ -11,6 +11,7 @@ from chaosctl.analysis.trials.checks import Anomaly, Name
 from chaosctl.analysis.trials.differences import Difference, difference_at, differences_of
 from chaosctl.analysis.trials.endings import Case, Ending
 from chaosctl.analysis.trials.holds import how_held
+from chaosctl.analysis.trials.takeovers import absence_details
 
 LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
 DEADLINE_ADVICE = "It was still missing when chaosctl stopped waiting. If it may take longer, raise expect.deadline."
@@ -168,6 +169,7 @@ def symptom_of(anomaly: Anomaly, case: Case) -> Symptom:
         or (words.kind in ("differs", "varies more") and bool(anomaly.rows.missing)),
         is_traced="trace" in facts or anomaly.name == "effects wiped",
     )
+    symptom.details.extend(absence_details(case.trial, is_repeated=words.kind == "doubled"))
     if doubt := _doubt(anomaly, symptom, case.trial):
         return replace(symptom, doubt=doubt)
     if words.question:

@@ -51,6 +51,7 @@ def check_faults(scope: Scope) -> None:
             _check_groups(scope, groups, (*path, "groups"))
         _check_repetition(scope, fault, path)
         _check_trial(scope, fault, path)
+        _check_failover(scope, fault, path)
 
     check_order(scope)
 
@@ -237,10 +238,25 @@ def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     if not fault.request or not (fault.when or fault.length()) or has_schedule:
         problem = "a trial needs `request`, and `when` or `duration`. It cannot have `at`, `every` or `after`."
         scope.diagnostics.add(path, problem, at_key=True)
-    elif holds and not fault.selects_only_its_trigger():
+    elif holds and not (fault.is_failover() or fault.selects_only_its_trigger()):
         scope.diagnostics.add((*path, holds[0]), "needs the message to hold in `when`, and no other selection or time.")
     else:
         scope.check_operation(fault.request, (*path, "request"))
+
+
+def _check_failover(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    if fault.standby and not fault.is_failover():
+        scope.diagnostics.add((*path, "standby"), 'needs until = "takeover".', at_key=True)
+    if not (fault.is_failover() and scope.experiment.trials):
+        return
+    system, when = scope.experiment.system, fault.when
+    if not (when and when.message and when.source and when.source == fault.target):
+        scope.diagnostics.add((*path, "until"), "needs a `target`, and in `when` a `message` that is `from` it.")
+    elif len(system.replicas().get(when.source, ())) < 2 or system.services[when.source].kind:
+        scope.diagnostics.add((*path, "target"), "must be a program with `replicas`, so that one can take over.")
+    for key in ("duration", "restart_after", "burst", "message"):
+        if getattr(fault, key, None):
+            scope.diagnostics.add((*path, key), 'does not go with until = "takeover". Remove this key.', at_key=True)
 
 
 # Walking through the keys of a fault.

@@ -53,6 +53,8 @@ class Effect:
     """Probability that a message is dropped and its connection is reset."""
     forgets: bool = False
     """The server forgets a connection without telling its client: in place of a reset, or else each that is open."""
+    resets_idle: bool = False
+    """Also reset the connections that carry no data. Their server then frees the locks of those sessions."""
     status: int = 0
     """If not zero, the proxy answers a request with this HTTP status, and the server does not get it."""
     loss: float = 0.0

@@ -50,8 +50,8 @@ class Network:
         """The nodes that the TCP proxy has forwarded a connection to. The runner reports servers that nobody used."""
         self.power_cuts: Counter[str] = Counter()
         """How often each node has lost power. The proxy sees from it that the sender of a connection is gone."""
-        self.forget_connections: Callable[[Effect], None] = lambda _effect: None
-        """Set by the TCP proxy. It leaves the connections half-open that an effect selects, even the idle ones."""
+        self.end_connections: Callable[[Effect], None] = lambda _effect: None
+        """Set by the TCP proxy. It ends the connections that an effect selects, even the idle ones."""
 
     def delegate_to(self, packets: PacketNetwork) -> None:
         """Let `packets` carry the traffic between nodes. Only the messages of clients then pass this class.
@@ -171,8 +171,8 @@ class Network:
             affects_packets = self._packet_network.add_effect(effect)
             if affects_packets and effect.is_packet_level:
                 return  # The effect must not also lose or duplicate the requests of clients. See `delegate_to`.
-        if effect.forgets and not effect.selects_by_label:
-            self.forget_connections(effect)
+        if (effect.forgets or effect.resets_idle) and not effect.selects_by_label:
+            self.end_connections(effect)
         self._effects.append(effect)
         if effect.cut:
             self._cuts.append(effect)

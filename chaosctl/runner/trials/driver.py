@@ -10,6 +10,8 @@ Each has these steps:
 4. If all is as usual, let the scenario go on, so that its own assertions count.
 5. Send probes until every replica works again (`probes.py`). If that fails, `Recovery` restarts the programs.
 6. Take more samples, if the changes look wrong or later ones might (`resampling.py`).
+
+A failover takes steps 2 to 4 twice: while a replica is away, and when it is back (`failover.py`).
 """
 
 from collections.abc import Sequence
@@ -20,12 +22,13 @@ from typing import NamedTuple, Protocol
 import trio
 
 from chaosctl.analysis.history.event_types.runner import NotTried
-from chaosctl.analysis.history.trials import Outage, RestartSampled, Trial, TrialEnded, WarmedUp, WarmUp
+from chaosctl.analysis.history.trials import Absence, Outage, RestartSampled, Trial, TrialEnded, WarmedUp, WarmUp
 from chaosctl.analysis.trials.judge import Judgement
 from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.experiment.model import FaultTable, Race
 from chaosctl.experiment.services.default_plan import OUTAGE_S
 from chaosctl.experiment.suggestions import unknown_name_text
+from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
@@ -34,6 +37,7 @@ from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.trials.background import Background
 from chaosctl.runner.trials.changes import ChangeWatcher
 from chaosctl.runner.trials.client import TrialClient
+from chaosctl.runner.trials.failover import Failover
 from chaosctl.runner.trials.injection import Injection
 from chaosctl.runner.trials.late_work import LateWork
 from chaosctl.runner.trials.playback import Diverged, Step
@@ -96,11 +100,14 @@ class Trials:
             self._judge = self._sampler.judge
             self._background = Background(self._sampler)
             self._replicas = Replicas(self._sampler, self._background.polls)
+            self._resampler = Resampler(self._sampler, self._replicas, self._renew_programs)
             warm_up = WarmUpRun(self._sampler, self._background, self._say)
             await warm_up.discover_steps()
             if queue:
                 queue.is_up(None)
-            journal.event(WarmedUp, warm_up=await warm_up.learn())
+            await warm_up.learn()
+            self._replicas.learn()
+            journal.event(WarmedUp, warm_up=self._judge.warm_up)
             if queue:
                 queue.is_up(self._judge.warm_up)
             while queue and not self._is_broken and (queued := await queue.take()):
@@ -119,24 +126,36 @@ class Trials:
 
     async def _repeat(self, fault: FaultTable, known_causes: set[str]) -> Judgement:
         """Run a trial up to `count` times, until it goes wrong. Record each, and return the verdict on the last."""
+        once = fault.model_copy(update={"count": None})
         for _ in range(fault.count or 1):
             # The trigger may be a message that only some outcomes cause, such as a refund.
             for _ in range(
                 MAX_OUTCOME_ATTEMPTS if self._judge.warm_up.request(fault.request or "").has_outcomes else 2
             ):
-                trial = await self._try(fault.model_copy(update={"count": None}), known_causes)
+                trial = await self._try(once, known_causes)
                 # A request that overtakes another may take another path, and would do so again.
                 if not trial.missed or trial.is_serialized or trial.outage or trial.race == "together":
                     break
-            self.application.journal.event(TrialEnded, trial=trial)
-            self._judge.trials.append(trial)
-            judgement = self._judge.judge(trial)
+            judgement = self._record(trial)
+            if self._needs_follow_up(trial):
+                self._last_fault = None  # A restart would end a second leader.
+                judgement = self._record(await self._try(once, known_causes, trial.absence))
             if trial.missed or judgement.symptom:
                 break
         return judgement
 
-    async def _try(self, fault: FaultTable, known_causes: set[str]) -> Trial:
-        """Take the steps of a trial once."""
+    def _record(self, trial: Trial) -> Judgement:
+        self.application.journal.event(TrialEnded, trial=trial)
+        self._judge.trials.append(trial)
+        return self._judge.judge(trial)
+
+    def _needs_follow_up(self, trial: Trial) -> bool:
+        if not trial.is_failover or trial.is_follow_up or trial.missed:
+            return False
+        return all(symptom.is_question for symptom in self._judge.judge(trial).symptoms)
+
+    async def _try(self, fault: FaultTable, known_causes: set[str], after: Absence | None = None) -> Trial:
+        """Take the steps of a trial once, or those of its follow-up `after` a replica was away."""
         if self._last_fault and not await self._replicas.work_after(*self._last_fault):
             await self._renew_programs()
         self._last_fault = None
@@ -144,6 +163,7 @@ class Trials:
         race = fault.race if isinstance(fault, Delay) else None
         table = fault.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name"}, warnings=False)
         trial = Trial(name=fault.name or fault.kind, fault=table | {"kind": fault.kind}, requests=[], race=race)
+        trial.absence, trial.is_follow_up = after, after is not None
         steps: list[Step] = []
         earlier_ids = set(self.client.ids)
         try:
@@ -164,9 +184,10 @@ class Trials:
 
         self._note_unsettled_work(trial, self.client.ids - earlier_ids)
         await self._check_scenario_failure(trial, steps)
+        await self._resampler.rule_out_takeovers(trial, steps)
         await self._rule_out_timers(trial)
         if not (trial.missed or trial.outage or trial.in_doubt or self._is_broken):
-            await Resampler(self._sampler, self._renew_programs).after(trial, steps, self._orders(steps, race))
+            await self._resampler.after(trial, steps, self._orders(steps, race))
             await self._sample_restart(fault, trial)
         return trial
 
@@ -231,7 +252,8 @@ class Trials:
         clock = self.client.clock
         since_ns = clock.now_ns()
         injection = Injection(trial, copies, self._sampler, self.schedule)
-        await injection.run(fault)
+        failover = Failover(fault, trial, self._replicas, self.schedule, known_causes) if trial.is_failover else None
+        await injection.run(await self._replicas.aimed_at_one(fault), failover)
         self._last_fault = None if trial.missed else (trial, clock.now_ns())
         symptom = await self._wait_for_work(fault, injection, known_causes)
         is_wrong = symptom is not None and not symptom.is_question
@@ -348,7 +370,8 @@ class Trials:
         if is_new and any(symptom.differences for symptom in self._judge.judge(trial).symptoms):
             await self.client.wait_for_quiet()
             await self.watcher.begin(set())
-            self.schedule.add(fault.model_copy(update={"when": None, "name": f"crash of {crashed}, idle"}))
+            keys = {"when": None, "name": f"crash of {crashed}, idle", "restart_after": fault.length() or Range(0, 0)}
+            self.schedule.add(await self._replicas.aimed_at_one(fault.model_copy(update=keys)))
             await self.client.clock.wait_while(self.schedule.is_busy)
             await self.client.wait_for_restarts()
             await self.client.clock.sleep(sampler.work_pause_ns)

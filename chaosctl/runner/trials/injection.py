@@ -16,6 +16,7 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.application.scenario import Request
+from chaosctl.runner.trials.failover import Failover
 from chaosctl.runner.trials.holds import Hold
 from chaosctl.runner.trials.samples import Sampler, WaitingCopies
 from chaosctl.runner.workloads.clients import BACKOFF_NS
@@ -47,7 +48,7 @@ class Injection:
         self._client = sampler.client
         self._clock = sampler.client.clock
 
-    async def run(self, fault: FaultTable) -> None:
+    async def run(self, fault: FaultTable, failover: Failover | None) -> None:
         """Send the requests, and return when the fault is over."""
         application, trial = self._sampler.application, self.trial
         await self._client.wait_for_quiet()
@@ -58,11 +59,13 @@ class Injection:
         self.since_ns = self._clock.now_ns()
         trial.sample_count = len(self._sampler.judge.samples)
         trial.key = self._requests[0].key
-        self._planned = self._schedule.add(fault)
+        self._planned = await failover.begin() if failover else self._schedule.add(fault)
         self._hold = Hold(trial, self.steps[0], self._sampler, self.since_ns, self.replies)
         self._planned.hold = self._hold.is_released.wait if trial.race or trial.until else None
         if trial.race:
             await self._race()
+        elif failover:
+            await self._send_into_failover(failover)
         else:
             await self._send_into_fault(self._requests[0])
         if not self._has_begun:
@@ -110,6 +113,8 @@ class Injection:
                 await self._client.send(request)
         await self._clock.wait_while(self._schedule.is_busy)
         await self._client.wait_for_restarts()
+        if "amount" in self.trial.fault:  # The silence during a delay does not mean that the work is over.
+            await self._clock.sleep(step.quiet_ns)
 
         is_broken_by_fault = self._has_begun and sampler.judge.has_failed(step.name, sampler.answer_of(self.replies[0]))
         can_be_judged = step.is_idempotent or not sampler.judge.warm_up.request(step.name).has_outcomes
@@ -150,6 +155,21 @@ class Injection:
             await self._hold.wait()
             self._release()
             await self._hold.wait_for_answers()
+
+    async def _send_into_failover(self, failover: Failover) -> None:
+        async def send() -> None:
+            replica = failover.entry_for(self.steps[0].scenario.operation)
+            self.replies.append(await self._client.send(self._requests[0], replica))
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(send)
+            await self._clock.wait_while(lambda: not (self.replies or self._has_begun))
+            await self._wait_for_trigger()
+            for held in self._hold.messages()[:1]:
+                await failover.during_hold(held)
+            failover.end()
+            self._release()
+        await failover.wait_for_return()
 
     def _release(self) -> None:
         self._hold.release()

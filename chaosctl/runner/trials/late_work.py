@@ -127,8 +127,18 @@ class LateWork:
             return  # After the deadline, work is lost even if it is pending.
         if backlog:
             yield "work is pending ({})".format(", ".join(f"{size:g} in {name}" for name, size in backlog.items()))
+        if self._is_work_missing and (leases := self._leases_of_dead_leader()):
+            yield f"the lease in {', '.join(leases)} may not have expired"
         if self._is_work_missing and self._is_async and not self._expect.pending:
             yield from (f"chaosctl cannot see what is pending in {name}" for name in self._unreadable_services())
+
+    def _leases_of_dead_leader(self) -> list[str]:
+        """A replica that restarts must wait for its own old lease, like any other."""
+        absence, fault = self._trial.absence, self._trial.fault
+        if not absence or absence.takeover_s is not None or fault["kind"] != "crash" or fault.get("standby"):
+            return []
+        program = self._sampler.judge.warm_up.services[fault["target"]]
+        return program.leases if program.has_standby else []
 
     def _unreadable_services(self) -> list[str]:
         """Return those to which the requests commit. A program with a database or a broker keeps its work there."""

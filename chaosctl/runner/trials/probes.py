@@ -20,6 +20,8 @@ from chaosctl.runner.workloads.clients import BACKOFF_NS
 
 def needs_probes(trial: Trial, judge: Judge) -> bool:
     """Return whether a trial may have left a program stuck, and has not shown the opposite."""
+    if trial.is_failover:  # Its follow-up is a probe.
+        return bool(judge.judge(trial).symptom)
     if not trial.has_broken_something:
         return any(answer.is_error for answer in trial.answers)
     services = judge.warm_up.services

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from http import HTTPStatus
 
-from chaosctl.analysis.history.trials import KnownEffect, KnownRequest, KnownService, UsualMessage, WarmUp
+from chaosctl.analysis.history.trials import KnownEffect, KnownRequest, KnownService, UsualMessage
 from chaosctl.analysis.trials.normal import is_among
 from chaosctl.analysis.trials.undone import effects_in
 from chaosctl.experiment.model import EffectQuery
@@ -70,8 +70,8 @@ class WarmUpRun:
                 if playback.copy and not scenario.steps:
                     raise playback.copy.silence_error()
 
-    async def learn(self) -> WarmUp:
-        """Take the other steps, and return the result. Raises RunError if a scenario is not usable."""
+    async def learn(self) -> None:
+        """Take the other steps. Raises RunError if a scenario is not usable."""
         sampler, warm_up = self._sampler, self._warm_up
         self._say("watching the idle application")
         await self._background.watch_first()
@@ -99,7 +99,6 @@ class WarmUpRun:
         self._describe_application()
         self._require_outcomes()
         await unread_stores.record(self._observations)
-        return warm_up
 
     # Samples.
 

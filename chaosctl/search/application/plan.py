@@ -13,6 +13,8 @@ The faults test *programs*, the services that run the user's code, and not datab
                         delay       of a commit, so that a worker can act before it
                         race        held before a write or lock that may rely on an earlier read
     each kind of call   hold        until its caller gives up, its lock expires, or a later row is polled (`holds.py`)
+    for replicas        failover    the active one is paused at each step of its work in the background. Once, it is
+                                    cut off and crashed. All three happen to a standby too.
     once                for each link a reset and a burst of them, for each service a crash, and for each stub an answer
                         that never comes. Where a worker waits for jobs, a half-open connection and an outage.
 
@@ -27,7 +29,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from chaosctl.analysis.history.files.exploration import PlannedTrial
 from chaosctl.analysis.history.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp
-from chaosctl.experiment.model import Race
+from chaosctl.experiment.model import TAKEOVER, Race
 from chaosctl.experiment.services.default_plan import BURST_RESETS, OUTAGE_S
 from chaosctl.experiment.values import duration_text
 from chaosctl.search.application.holds import LongHold, long_holds
@@ -39,6 +41,10 @@ RESTART_AFTER = "10ms"
 MIN_DELAY_S = 0.7
 """The shortest delay. It gives workers that poll for jobs the time to act while the message is held."""
 
+FAILOVERS = {"reset": "isolation", "crash": "crash", "pause": "pause"}
+"""The kinds of faults that fail a replica, with their names in reports."""
+
+MAX_PAUSES = 3
 MAX_LOST_COMMITS = 4
 MAX_DELAYS = 3
 MAX_HOLDS: dict[Race, int] = {"together": 3, "twice": 4, "two-users": 2}
@@ -67,7 +73,7 @@ def default_plan(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[Plan
                     trials += pair
         by_request.append(trials)
 
-    plan = _with_long_holds(warm_up, planners, _in_turns(by_request))
+    plan = [*_failovers(warm_up, planners), *_with_long_holds(warm_up, planners, _in_turns(by_request))]
     plan = _kinds_in_turns(
         [*plan, *_once_per_link(warm_up, planners, plan), *_once_per_service(warm_up, planners, plan)]
     )
@@ -179,6 +185,29 @@ class _Planner:
         )
         return "" if self._warm_up.role_of(message.caller) == "stub" else next(programs, "")
 
+    # Failovers.
+
+    def steps_in_background(self, program: str) -> list[UsualMessage]:
+        """Return the first write or lock of each transaction or call that a program makes while it serves no call.
+
+        Later in a transaction, it would have locks for which the other replicas only wait.
+        """
+        steps: dict[int, UsualMessage] = {}
+        is_serving = False
+        for message in self.messages:
+            if message.callee == program and not message.is_delivery:
+                is_serving = not message.is_answer
+            elif message.source == program and not is_serving and self._can_hold(message):
+                steps.setdefault(message.exchange, message)
+        return [step for step in steps.values() if step.nth == 1] if self.request.is_async else []
+
+    def failover(self, kind: str, message: UsualMessage, *, standby: bool = False) -> PlannedTrial:
+        action = f"{FAILOVERS[kind]} of {'a standby' if standby else 'the active'} {message.source}"
+        trial = self.trial(kind, message, action, target=message.source, until=TAKEOVER)
+        trial.fault |= {"standby": True} if standby else {}
+        trial.covers = f"failover of {message.source}" if kind == "pause" and not standby else ""
+        return trial
+
     # Races.
 
     def neighbours(self) -> list["_Planner"]:
@@ -268,11 +297,9 @@ class _Planner:
         return self._race(hold.message, hold.race, other, hold.until)
 
     def _delay(self, message: UsualMessage) -> PlannedTrial:
-        """Return a delay. That of a worker with replicas is long, so that its lease on a job may expire meanwhile."""
+        """Return a delay. If the program has replicas, another one polls meanwhile."""
         program = self._warm_up.services[self._program_of(message)]
         delay_s = max(MIN_DELAY_S, self._warm_up.work_pause_s if program.replicas > 1 else 0)
-        if program.role == "worker" and program.replicas > 1 and not message.is_answer:
-            delay_s = max(delay_s, self._warm_up.settle_s)
         return self.trial("delay", message, amount=duration_text(round(delay_s, 1)))
 
 
@@ -360,6 +387,20 @@ def _with_long_holds(warm_up: WarmUp, planners: list[_Planner], plan: list[Plann
     places = [(each.fault["request"], each.fault["when"]) for each in holds if "race" not in each.fault]
     weaker = [each for each in plan if "amount" in each.fault and (each.fault["request"], each.fault["when"]) in places]
     return holds + [trial for trial in plan if trial not in weaker]
+
+
+def _failovers(warm_up: WarmUp, planners: list[_Planner]) -> Iterator[PlannedTrial]:
+    """Yield the faults of single replicas. Those that only serve calls have no work that another could take over."""
+    for name, service in warm_up.services.items():
+        places: dict[str, tuple[_Planner, UsualMessage]] = {}
+        for planner in planners if service.replicas > 1 else ():
+            for step in planner.steps_in_background(name)[:MAX_PAUSES]:
+                places.setdefault(str(step), (planner, step))
+        yield from (planner.failover("pause", step) for planner, step in places.values())
+        for planner, step in islice(places.values(), 1):
+            yield from (planner.failover(kind, step) for kind in ("reset", "crash"))
+            if service.may_have_leader:
+                yield from (planner.failover(kind, step, standby=True) for kind in FAILOVERS)
 
 
 def _once_per_link(warm_up: WarmUp, planners: list[_Planner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:

@@ -168,7 +168,7 @@ class Forwarder:
         self._context = ProxyContext(run)
         self._has_keep_alive = has_keep_alive
         self._server_by_client: dict[Endpoint, Endpoint] = {}  # The connections that are being forwarded.
-        run.network.forget_connections = self._forget_connections
+        run.network.end_connections = self._end_connections
 
     async def forward(self, client: Endpoint, server: Endpoint, address: Address) -> None:
         """Connect the server's endpoint to an address, and forward both directions with the faults of their link."""
@@ -193,11 +193,13 @@ class Forwarder:
             client.reset()
             server.reset()
 
-    def _forget_connections(self, effect: Effect) -> None:
-        """Make the servers forget the open connections that an effect selects."""
+    def _end_connections(self, effect: Effect) -> None:
+        """Make the servers forget the open connections that an effect selects. A client may get a reset too."""
         for client, server in self._server_by_client.items():
             if all(effect.matches(source, server.nodes[0], TCP_DATA) for source in client.nodes):
                 server.has_forgotten.set()
+                if effect.resets_idle:
+                    client.reset()
                 effect.affected_count += 1
 
 

@@ -133,10 +133,33 @@ def test_commit_is_delayed_only_if_a_worker_could_overtake_it():
     assert places(plan_of(request(PUBLISH, ORDER, is_async=True)), "delay") == ["publish", "COMMIT"]
 
 
-@pytest.mark.parametrize(("workers", "amounts"), [(1, ["700ms", "700ms"]), (2, ["700ms", "5s"])])
-def test_delay_of_one_of_several_workers_outlasts_its_lease(workers, amounts):
-    plan = plan_of(background(ACK), workers=workers, settle_s=5)
-    assert [trial.fault["amount"] for trial in plan if "amount" in trial.fault] == amounts
+def failovers(known, program, **fields):
+    warm_up = warm_up_of(known)
+    warm_up.services[program] = KnownService(role=ROLES[program], **{"replicas": 2} | fields)
+    return [trial for trial in default_plan(warm_up, [known]) if trial.fault.get("until") == "takeover"]
+
+
+def test_active_replica_is_paused_before_each_step_and_never_with_the_locks_of_a_transaction():
+    writes = sql("UPDATE jobs", "worker", exchange=-1) + sql("INSERT mails", "worker", exchange=-1)
+    plan = failovers(background(sql("SELECT jobs", "worker"), writes, ACK), "worker")
+    assert places(plan, "pause of the active worker") == ["UPDATE jobs", "ack"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "roles"),
+    [({"replicas": 1}, []), ({}, [False]), ({"has_standby": True}, [False, True]), ({"leases": ["a"]}, [False, True])],
+)
+def test_each_role_of_a_replica_is_paused_cut_off_and_crashed(fields, roles):
+    faults = [trial.fault for trial in failovers(background(ACK), "worker", **fields)]
+    expected = [(is_standby, kind) for is_standby in roles for kind in ("crash", "pause", "reset")]
+    assert sorted(("standby" in fault, fault["kind"]) for fault in faults) == expected
+
+
+def test_replicas_of_an_api_fail_over_only_in_their_work_after_the_answer():
+    known = background(ACK)
+    assert failovers(known, "api") == []
+    known.messages += sql("UPDATE jobs")
+    assert places(failovers(known, "api"), "pause of the active api") == ["UPDATE jobs"]
 
 
 def test_recovery_of_a_link_is_tested_once_and_not_per_request():

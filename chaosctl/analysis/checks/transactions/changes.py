@@ -8,6 +8,7 @@ from chaosctl.analysis.trials.causes import Suspect, accept_line, suspect_of
 from chaosctl.analysis.trials.holds import not_outlasted
 from chaosctl.analysis.trials.judge import Judge, judge_trials
 from chaosctl.analysis.trials.symptoms import DEADLINE_ADVICE
+from chaosctl.analysis.trials.takeovers import takeover_remarks
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
 
@@ -57,4 +58,6 @@ def _judge_coverage(judge: Judge, trials: list[Trial]) -> CheckResult:
         return untested(gap)
     if timer := next(filter(None, map(not_outlasted, tried)), ""):
         return untested(f"A hold ended too early. {timer}")
-    return passed(f"{count_text(len(tried), 'trial')} ended as without a fault, or undone.", trials=len(tried))
+    count = sum(not trial.is_follow_up for trial in tried)
+    why = f"{count_text(count, 'trial')} ended as without a fault, or undone."
+    return passed(" ".join([why, *takeover_remarks(tried, judge.warm_up)]), trials=count)
