@@ -92,8 +92,7 @@ class Excuses:
 
     def _skipped_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
         """An attempt that fails has drawn a fencing token too. Columns that copy the token are then higher as well."""
-        locks = filter(None, (self.warm_up.request(name).lock for name in self.trial.requests))
-        tokens = {token for lock in locks for token in lock.tokens}
+        tokens = self._tokens()
         drawn, usually_drawn = (_numbers_drawn(tokens, rows) for rows in (self.trial.changes, self.usual))
 
         def is_token(found: Change, usual: Change, path: str) -> bool:
@@ -180,6 +179,10 @@ class Excuses:
         is_own_row = found.verb == "new" or (found.has_own_id and is_among(found.table, self.scope.queues))
         are_notes = all(_counts_further(found, usual, path) or _is_note(found, usual, path) for path in paths)
         return self.trial.has_broken_something and is_own_row and are_notes
+
+    def _tokens(self) -> set[tuple[str, str]]:
+        locks = filter(None, (self.warm_up.request(name).lock for name in self.trial.requests))
+        return {token for lock in locks for token in lock.tokens}
 
     def _copies(self, mismatch: Mismatch) -> list[Change]:
         """Return the surplus changes that look like one of the sample's."""

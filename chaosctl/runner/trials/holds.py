@@ -158,6 +158,7 @@ class Hold:
         if self._is_followed_up(held):
             if self._trial.until == "compensation":  # After a recovery job, the caller itself may compensate again.
                 await self._wait_until(self._has_given_up, held)
+            await self._clock.sleep(MIN_WORK_PAUSE_NS)
             await client.wait_for_quiet(max(MIN_WORK_PAUSE_NS, self._step.quiet_ns))
         elif not self._has_given_up():
             self._trial.not_outlasted = f"{caller} did not give up on {callee} {within}"
@@ -183,13 +184,15 @@ class Hold:
         """Return whether the callee has been asked for another change: by the caller, a recovery job or a broker."""
         client = self._client
         callee = client.service_of(held.dest)
+        has_got_job = False
         for message in client.activity_since(held.time_ns):
             kind = client.kind_of(message)
-            is_change = message.commits and message.is_answer and callee in (kind.source, kind.dest)
+            is_job = message.is_delivered and bool(message.ids or not message.is_answer)
+            has_got_job |= is_job and kind.dest == callee  # Without one, a commit is that of its own timer.
             # Usual work that comes at once was begun beside the held call.
             is_parallel = kind in self._step.commits and message.time_ns - held.time_ns < MIN_WORK_PAUSE_NS
-            is_refused = message.is_answer and kind.source == callee and kind.label.startswith(AnswerKind.ERROR)
-            if (is_change and not is_parallel) or is_refused:
+            is_change = message.commits or kind.label.startswith(AnswerKind.ERROR)
+            if has_got_job and is_change and message.is_answer and callee in kind[:2] and not is_parallel:
                 return True
         return False
 

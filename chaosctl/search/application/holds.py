@@ -34,9 +34,9 @@ def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHo
 
 def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, str]]) -> Iterator[LongHold]:
     """Yield the calls between programs. A caller that only passes a request on has little to compensate."""
-    commits = [each for each in _commits(request) if warm_up.role_of(each.source) in ("api", "worker")]
+    commits = _commits(request)
     for call in commits:
-        if warm_up.role_of(call.dest) != "api" or call.nth > 1:
+        if warm_up.role_of(call.source) not in ("api", "worker") or warm_up.role_of(call.dest) != "api" or call.nth > 1:
             continue
         steps = [each for each in commits if each.source == call.source]
         remote = [each for each in steps if warm_up.role_of(each.dest) != "server"]
@@ -50,9 +50,7 @@ def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
     """The second request must want the same lock. One that is idempotent may do no harm to its own repetition."""
     if not request.lock:
         return
-    neighbours = [name for name, why_not in request.neighbours.items() if not why_not]
-    neighbours += [each.name for each in warm_up.requests if each.neighbours.get(request.name) == ""]
-    rivals = [name for name in neighbours if request.lock.name in warm_up.request(name).writes]
+    rivals = [name for name in _neighbours(request, warm_up) if request.lock.name in warm_up.request(name).writes]
     guarded = list(map(str, request.lock.guarded))
     for write in (each for each in request.messages if str(each) in guarded):
         if request.is_idempotent or not request.has_outcomes:
@@ -72,6 +70,12 @@ def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
         can_be_overtaken = program and (program.role == "api" or program.replicas > 1)
         if commit.exchange in inserts and commit.nth == 1 and can_be_overtaken:
             yield LongHold(request, commit, "poll", "two-users")
+
+
+def _neighbours(request: KnownRequest, warm_up: WarmUp) -> list[str]:
+    """Return the later and the earlier requests with which it can be raced."""
+    later = [name for name, why_not in request.neighbours.items() if not why_not]
+    return later + [each.name for each in warm_up.requests if each.neighbours.get(request.name) == ""]
 
 
 def _commits(request: KnownRequest) -> list[UsualMessage]:

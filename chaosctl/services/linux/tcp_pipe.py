@@ -269,9 +269,7 @@ class Pipe:
             if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
                 for message in messages:
                     self._labelled_connection.delivered(message)
-            if messages and messages[-1].is_abandoned and messages[-1].hold and self._from_client:
-                with trio.move_on_after(MAX_LATE_ANSWER_S):
-                    await self._receiver.data_waiters.park()
+            await self._wait_for_late_answer(messages)
             if segment is _Flag.FIN:
                 self.closed.set()
 
@@ -291,6 +289,11 @@ class Pipe:
                 await self._receiver.disconnect_during(message.hold)
             else:
                 await message.hold()
+
+    async def _wait_for_late_answer(self, messages: Sequence[LabelledMessage]) -> None:
+        if messages and messages[-1].is_abandoned and messages[-1].hold and self._from_client:
+            with trio.move_on_after(MAX_LATE_ANSWER_S):
+                await self._receiver.data_waiters.park()
 
     async def _refuse(self, request: LabelledMessage) -> None:
         """Answer a request in place of the server, once that has answered all earlier ones."""

@@ -13,7 +13,7 @@ locks = redis.Redis.from_url(os.environ["LOCKS_URL"])
 
 
 @contextmanager
-def setnx(_db, seconds=6):
+def setnx(_db, seconds=11):
     """It lasts longer than a client usually waits."""
     assert locks.setnx("lock", 1)
     locks.expire("lock", seconds)
