@@ -146,7 +146,7 @@ class Schedule:
             planned.why_not_started = self._armed.pop(planned).why_not_fired()
 
     def end_hold(self, planned: PlannedFault) -> None:
-        """End a fault that has held a message back for a second request (`PlannedFault.hold`). It has no timer."""
+        """End a fault that has no timer, such as one that has held a message back (`PlannedFault.hold`)."""
         for occurrence in list(self._active.values()):
             if occurrence.planned is planned:
                 self._end(occurrence)

@@ -16,11 +16,12 @@ A fault's `at` does not count the time of earlier recoveries. If the first recov
 """
 
 from collections.abc import Sequence
-from itertools import cycle
+from itertools import cycle, pairwise
 
 import msgspec
 
 from chaosctl.analysis.history.event_types.runner import NotTried, StepEnded
+from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.steady_state import STEADY_WINDOW_NS
 from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable
 from chaosctl.experiment.services.default_plan import default_plan
@@ -48,6 +49,9 @@ MAX_WARM_UP_NS = 5 * NS_PER_S
 CALM_NS = 3 * NS_PER_S
 """The default plan first watches an application without faults, because an overload takes time to build up."""
 
+MAX_RESTART_NS = 10 * NS_PER_S
+"""How long a partition waits for restarted nodes. Those of some systems are not ready until all have met."""
+
 
 class Steps(msgspec.Struct):
     """The `Driver` of a `stepwise` experiment."""
@@ -70,7 +74,10 @@ class Steps(msgspec.Struct):
         is_default_plan = self._recognize_default_plan(names)
 
         planned_ns = 0  # Run time without the recoveries, which is what `at` refers to.
+        crashes = _crashes_in_partitions(experiment.faults, names)
         for index, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
+            if index in crashes:
+                continue
             start_ns = to_ns(fault.at.draw(self.recovery.random)) if fault.at else 0
             gap_ns = max(0, start_ns - planned_ns)
             length = fault.length()
@@ -81,17 +88,18 @@ class Steps(msgspec.Struct):
             if index == 0:
                 await self.clock.sleep(CALM_NS if is_default_plan and experiment.has_own_requests else 0)
                 await self._warm_up()
-            has_recovered = await self._run_step(step)
+            has_recovered = await self._run_step(step, crashes.get(index + 1))
             if not has_recovered:
-                for later_name in names[index + 1 :]:
+                for later_name in names[index + (2 if index + 1 in crashes else 1) :]:
                     self._record_not_tried(later_name, f"the system did not recover from {step.name}")
                 return
         await self._race_then_wait(to_ns(experiment.duration) - planned_ns)
 
-    async def _run_step(self, fault: FaultTable) -> bool:
-        """Run one fault, and return whether the system recovered."""
+    async def _run_step(self, fault: FaultTable, crash: FaultTable | None) -> bool:
+        """Run one fault, or a partition with its crash, and return whether the system recovered."""
         assert fault.name is not None, "`run` names each fault"
-        await self._inject(fault)
+        await (self._restart_in_partition(fault, crash) if crash else self._inject(fault))
+        self.workload.set_data_aside()  # Later writes must not overwrite all the data that this fault may have damaged.
         has_recovered = await self.recovery.after_fault()
         held_back = tuple(sorted(self.workload.held_back))
         self.journal.event(StepEnded, fault=fault.name, has_recovered=has_recovered, held_back=held_back)
@@ -99,12 +107,7 @@ class Steps(msgspec.Struct):
 
     async def _inject(self, fault: FaultTable) -> None:
         """Begin the hold, apply a fault, and wait until it has ended."""
-        workload = self.workload
-        if workload.held_back:
-            workload.is_holding = True
-            await self.clients.finish_earlier_operations()
-            await self.clients.finish_probes(HOLD_NS)
-
+        await self._begin_hold()
         if fault.kind == "crash" and fault.when is None:
             await self._write_just_before_crash()
 
@@ -116,7 +119,27 @@ class Steps(msgspec.Struct):
             await self._spare_paused_nodes(fault)
         await self._send_during_fault(planned)
         await self.clock.wait_while(self.schedule.is_busy)
-        workload.set_data_aside()  # Later writes must not overwrite all the data that this fault may have damaged.
+
+    async def _begin_hold(self) -> None:
+        if self.workload.held_back:
+            self.workload.is_holding = True
+            await self.clients.finish_earlier_operations()
+            await self.clients.finish_probes(HOLD_NS)
+
+    async def _restart_in_partition(self, partition: FaultTable, crash: FaultTable) -> None:
+        """The partition's time counts from when the nodes are back, so that a slow start does not use it up."""
+        members, length = self.members, partition.length()
+        assert length, "only a partition with a duration gets a crash"
+        await self._begin_hold()
+        members.may_fail_to_start_until_ns = END_OF_TIME
+        cut = self.schedule.add(partition.model_copy(update={"duration": None}))
+        crashed = self.schedule.add(crash)
+        await self.clock.wait_while(lambda: bool(crashed.active_count))
+        await self.clock.wait_while(members.is_any_starting, timeout_ns=MAX_RESTART_NS)
+        await self.clock.sleep(to_ns(length.high))
+        self.schedule.withdraw(cut)
+        self.schedule.end_hold(cut)
+        members.may_fail_to_start_until_ns = self.clock.now_ns() + MAX_RESTART_NS
 
     async def _spare_paused_nodes(self, pause: Pause) -> None:
         """Send paused nodes hardly any load, until the last client timeout before they resume.
@@ -216,3 +239,13 @@ class Steps(msgspec.Struct):
 
     def _record_not_tried(self, name: str, why: str) -> None:
         self.journal.event(NotTried, fault=name, why=why)
+
+
+def _crashes_in_partitions(faults: Sequence[FaultTable], names: Sequence[str]) -> dict[int, FaultTable]:
+    """Return the crashes that begin together with the partition before them, by their position."""
+    crashes = {}
+    for index, (first, second) in enumerate(pairwise(faults), start=1):
+        is_together = first.at == second.at and not (first.when or second.when)
+        if is_together and (first.kind, second.kind) == ("partition", "crash") and first.duration:
+            crashes[index] = second.model_copy(update={"name": names[index], "at": None})
+    return crashes

@@ -4,6 +4,7 @@ The service is planted_service.py, which explains the bugs. It can act as a stor
 operations that the experiment lists decide the workload and the checks.
 """
 
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -43,7 +44,11 @@ DEFAULT_RATE = 30
 
 
 def run_service(folder, kind, bug, *overrides):
-    """Run the service as a `kind` from OPERATIONS. The bug "none" is the correct service."""
+    return run_one(plan_service(folder, kind, bug, *overrides), folder, simulate=False)
+
+
+def plan_service(folder, kind, bug, *overrides):
+    """Plan the service as a `kind` from OPERATIONS. The bug "none" is the correct service."""
     file = folder / "planted.toml"
     file.write_text(f"""name = "planted"
 [system.service]
@@ -52,7 +57,7 @@ ready = "http://{{listen:80}}/"
 [system.service.operations]
 {OPERATIONS[kind]}
 """)
-    return run_one(load_plan(file, seed=1, overrides=overrides, simulate=False), folder, simulate=False)
+    return load_plan(file, seed=1, overrides=overrides, simulate=False)
 
 
 def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_path):
@@ -90,3 +95,13 @@ def test_an_ordinary_bug_is_found(tmp_path, kind, bug, nodes, check):
 def test_a_correct_service_passes(tmp_path, kind):
     verdict = run_service(tmp_path, kind, "none").verdict
     assert ends_as(verdict, "pass"), verdict.why
+
+
+@pytest.mark.parametrize(
+    ("override", "crashed"),
+    [("system.nodes=3", [["n1", "n2"]]), ("system.nodes=2", []), ("expect.promise=no-durability", [])],
+)
+def test_a_durable_majority_restarts_during_a_partition(tmp_path, override, crashed):
+    faults = plan_service(tmp_path, "store", "none", override).experiment.faults
+    assert [second.target for first, second in pairwise(faults) if first.at == second.at] == crashed
+    assert sum(fault.name == "restart-in-partition" for fault in faults) == len(crashed)

@@ -81,10 +81,13 @@ class UnscheduledFault(NamedTuple):
     length_s: float
     rank: int
     """If not all faults fit into `duration`, rank 0 is kept first, then rank 1, and so on."""
+    during: "UnscheduledFault | None" = None
+    """A shorter fault that begins with it."""
 
     def is_among(self, words: Collection[str]) -> bool:
         """Return whether the words name its kind, or one of its keys such as `burst`."""
-        return any(word in words for word in (self.settings["kind"], *self.settings))
+        is_named = any(word in words for word in (self.settings["kind"], *self.settings))
+        return is_named or bool(self.during and self.during.is_among(words))
 
 
 def default_plan(experiment: Experiment) -> DefaultPlan:
@@ -132,11 +135,12 @@ def _schedule(planned_faults: Sequence[UnscheduledFault], stretch: float) -> lis
     tables = []
     at_s = FIRST_FAULT_AT_S
     for fault in planned_faults:
-        times = {
-            "at": _rounded_duration_text(stretch * at_s),
-            "duration": _rounded_duration_text(stretch * fault.length_s),
-        }
-        tables.append({"name": fault.name, **fault.settings, **times})
+        for part in filter(None, [fault, fault.during]):
+            times = {
+                "at": _rounded_duration_text(stretch * at_s),
+                "duration": _rounded_duration_text(stretch * part.length_s),
+            }
+            tables.append({"name": part.name, **part.settings, **times})
         at_s += fault.length_s + GAP_S
     return tables
 
@@ -154,12 +158,14 @@ def _half_open(callers: list[str], callees: list[str]) -> UnscheduledFault:
 
 
 def _faults_of_one_service(nodes: list[str], promises: Collection[str], delay_s: float) -> Iterator[UnscheduledFault]:
-    """Yield the faults in the order in which they run. For three nodes, they take about 35 seconds.
+    """Yield the faults in the order in which they run. For three nodes, they take about 40 seconds.
 
     1. Connection resets and delays between the nodes, which make answers get lost or come late.
     2. Partitions that isolate each node in turn. Then all connections between the nodes are left half-open.
     3. A pause of each node in turn. An old leader wakes up beside a new one, and finds fresh requests waiting.
-    4. Crashes of single nodes, a crash of all nodes, and a power cut, which also loses the data that was not synced.
+    4. A restart of the majority during a partition. It goes on with what it has kept, such as its term, and
+       then meets a node with an older log.
+    5. Crashes of single nodes, a crash of all nodes, and a power cut, which also loses the data that was not synced.
 
     The order matters. A node whose answer is lost may repeat the request, so that an operation takes effect twice. A
     check can prove that only while few operations are indeterminate. Such operations could explain the extra effect,
@@ -179,6 +185,11 @@ def _faults_of_one_service(nodes: list[str], promises: Collection[str], delay_s:
 
     yield _pause(first_group, max(FAILOVER_S, delay_s), rank=4, head_start_s=HEAD_START_S if others else 0)
     yield from (_pause(group, FAILOVER_S, rank=7, head_start_s=HEAD_START_S) for group in other_groups)
+
+    if other_groups:
+        majority = [node for node in nodes if node not in other_groups[-1]]
+        restart = _crash("crash-in-partition", majority, QUICK_RESTART_S, rank=7)
+        yield _partition(other_groups[-1], 2 * FAILOVER_S, rank=7)._replace(name="restart-in-partition", during=restart)
 
     yield _crash(f"crash-{first}", first, FAILOVER_S / 2, rank=3)
     if others:

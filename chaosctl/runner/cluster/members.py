@@ -145,6 +145,8 @@ class Members:
         """Called as soon as a new incarnation can receive messages."""
         self.may_restart: Callable[[], bool] = lambda: True
         """While this returns False, a node that has exited on its own stays down."""
+        self.may_fail_to_start_until_ns = 0
+        """A node that starts in a partition may give up. Until this run time that is no error, and it starts again."""
         self.start_failures: dict[str, str] = {}
         """Why each node that failed to start did so."""
         self.has_lost_node = False
@@ -410,6 +412,9 @@ class Members:
             self._journal.event(Unread, node=name, count=unread)
         if member.is_exiting or (member.disk_fault and status == KILLED_STATUS):
             self._exited_by_fault(member, status)
+        elif member.state == "starting" and 0 < self._journal.now_ns() < self.may_fail_to_start_until_ns:
+            self._exited_by_fault(member, status)
+            self._schedule_restart(member)
         else:
             self._exited_on_its_own(member, status)
 
