@@ -22,6 +22,7 @@ from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
 from chaosctl.experiment.system_text import program_text, system_name, system_text
 from chaosctl.experiment.values import Duration, DurationRange, OptionalShare, Range, Share, duration_text
+from chaosctl.support.errors import Diagnostic
 from chaosctl.support.user_code import UserCode, is_user_file
 
 
@@ -251,6 +252,9 @@ class ServiceTable(Table):
     Alone, the server is tested. Beside your programs, it serves them."""
     options: dict[str, Any] = {}
     """With `kind`: its options."""
+    settings: dict[str, Any] = {}
+    """With `kind`: further settings under the server's own names, such as `{ lock_timeout = "2s" }`. Write a name with
+    dots in quotes. The server checks them when it starts, but ZooKeeper ignores a name that it does not know."""
     url: str | None = None
     """For a server of a Compose project: login and port for queries, such as `"postgresql://app:${PASSWORD}@db/shop"`.
     Default: what the project's variables say."""
@@ -284,6 +288,12 @@ class ServiceTable(Table):
     network: Literal["streams", "packets"] | None = None
     """How chaosctl carries what nodes send to each other: as TCP `streams`, or as IP `packets`. It holds for all
     services. Only streams have labels, which `explore` needs."""
+    _setting_places: dict[str, Diagnostic] = PrivateAttr({})
+
+    @property
+    def setting_places(self) -> dict[str, Diagnostic]:
+        """Where the file has each of the `settings`. Validation notes that, because only a run can reject one."""
+        return self._setting_places
 
     @property
     def subject(self) -> str:
@@ -902,7 +912,8 @@ class Experiment(Table):
     """How long faults and workload run. Then all faults end. Default: 3 s for a pattern, about 30 s for a service."""
     stepwise: bool = False
     """A service must recover from each fault before the next one starts. The wait does not count for `at` and
-    `duration`. Default for a service without `faults`: true."""
+    `duration`. Default for a service without `faults`: true. A crash with the same `at` as the partition before it
+    happens during that partition, whose `duration` then counts from the restart."""
     grace: Duration | None = None
     """How long the workload continues after that. Default: long enough to recover with the system's timeouts."""
     recovery_timeout: Duration | None = Field(None, gt=0)

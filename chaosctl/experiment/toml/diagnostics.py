@@ -59,6 +59,10 @@ class Diagnostics:
         """Report an error in a file that the experiment names."""
         self._errors.append(diagnostic)
 
+    def place_of(self, path: KeyPath) -> Diagnostic:
+        """Return where a key is, for an error that shows only later."""
+        return self._diagnostic_at_path(path, "", at_key=True)
+
     def has_error_at(self, *path: str | int) -> bool:
         """Return whether this path, an ancestor or a descendant has an error. Used to suppress follow-up errors."""
         has_error_below = path in self._ancestors_of_errors

@@ -27,15 +27,17 @@ from chaosctl.experiment.toml.type_hints import (
 from chaosctl.experiment.values import TomlTable, children, parse_duration, parse_share
 
 
-def check_options(struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> TomlTable:
-    """Return the valid options with durations in seconds, and report the others."""
+def check_options(
+    struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics, advice: str = ""
+) -> TomlTable:
+    """Return the valid options with durations in seconds, and report the others. `advice` is for unknown ones."""
     hints = get_type_hints(struct, include_extras=True)
     annotations = {name: hints[name] for name in struct.__struct_fields__}
     valid_options = {}
     for key, value in options.items():
         option_path = (*path, key)
         if key not in annotations:
-            diagnostics.add(option_path, unknown_name_text("option", key, sorted(annotations)), at_key=True)
+            diagnostics.add(option_path, unknown_name_text("option", key, sorted(annotations)) + advice, at_key=True)
             if intended_name := nearest_name(key, annotations):  # Report the errors in the value too.
                 _convert(annotations[intended_name], value, option_path, diagnostics)
             continue

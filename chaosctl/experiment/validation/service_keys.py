@@ -129,7 +129,7 @@ class _Service:
 
     def _check_container(self) -> None:
         table = self.table
-        keys_of_processes = ("start", "after", "folder", "files", "endpoints", "network")
+        keys_of_processes = ("start", "after", "folder", "files", "endpoints", "network", "settings")
         self.reject_keys(keys_of_processes, "does not apply to a container. Change the Compose file instead.")
         # chaosctl lists only services that exist, so the user has written or changed this table.
         if table.container and not set(table.container.needs) <= self.system.services.keys():
@@ -153,7 +153,9 @@ class _Server(_Service):
 
         problem = "cannot stand beside `kind`, which already describes the system."
         self.reject_keys((*START_KEYS, *HTTP_KEYS, "member", "stub", "entry", "before_start"), problem)
-        check_options(server_class.Options, self.table.options, self.path("options"), self.diagnostics)
+        advice = " The server's own settings belong in `settings`."
+        check_options(server_class.Options, self.table.options, self.path("options"), self.diagnostics, advice)
+        self._check_settings(server_class.fixed_settings)
 
         is_one_node = len(self.system.replicas().get(self.name, [self.name])) == 1
         if not server_class.is_cluster and not is_one_node:
@@ -164,6 +166,20 @@ class _Server(_Service):
             self.diagnostics.add(self.path("network"), f'must be "{network}" for this system.')
         if self.system.tested_server:
             self._check_workloads(server_class)
+
+    def _check_settings(self, fixed: dict[str, str]) -> None:
+        for name, value in self.table.settings.items():
+            path = self.path("settings", name)
+            self.table.setting_places[name] = self.diagnostics.place_of(path)
+            if (option := fixed.get(name.replace("-", "_"))) is not None:
+                advice = f"Use options.{option}." if option else "Remove it."
+                self.diagnostics.add(path, f"is set by chaosctl. {advice}", at_key=True)
+            elif not re.fullmatch(r"\w[\w.-]*", name):
+                self.diagnostics.add(
+                    path, 'must be the bare name of a setting, such as "max_connections".', at_key=True
+                )
+            elif not (isinstance(value, str | int | float) and str(value).isprintable()):
+                self.diagnostics.add(path, "must be a number, a boolean or one line. Write a name with dots in quotes.")
 
     def _check_workloads(self, server_class: SystemClass) -> None:
         """Check that the workloads of the class exist, and include that of the experiment."""
@@ -189,7 +205,7 @@ class _Program(_Service):
         """Every request after the login may have these."""
 
     def check_own_keys(self) -> None:
-        self.reject_keys(("options",), "needs `kind`, the system that has them.")
+        self.reject_keys(("options", "settings"), "needs `kind`, the system that has them.")
         for key in ("start", "folder", "ready", "environment"):
             check_placeholders(self.scope, getattr(self.table, key), self._addresses, self.path(key))
         check_files(self.scope, self.table, self.path("files"))

@@ -5,14 +5,18 @@ them and may be wrong, so a preflight tries them first.
 """
 
 import os
+import re
+from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import trio
 
 from chaosctl.analysis.history.records import FaultRow
+from chaosctl.experiment.model import ServiceTable
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
-from chaosctl.runner.application.logs import FailsWithoutFault, LogMark
+from chaosctl.runner.application.logs import MAX_LINE_CHARS, FailsWithoutFault, LogMark
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.members import ANSWERS_WITH_ERRORS
@@ -23,10 +27,16 @@ from chaosctl.runner.trials.driver import TrialQueue
 from chaosctl.services.adapter.instructions import once_node
 from chaosctl.services.linux.carrier import Carrier, Run
 from chaosctl.services.linux.power_cut import can_lose_power, sync_disk
+from chaosctl.support.errors import BadInput
+from chaosctl.support.masking import mask
+from chaosctl.support.text import printable
 from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
     from chaosctl.runner.runtimes.processes import Processes
+
+COMPLAINT = re.compile(r">>> .*\n.*|.*(error|fatal|invalid|unknown|not defined|exception).*", re.IGNORECASE)
+"""What a server logs about a wrong setting. Redis quotes it in one line, and gives the reason in the next."""
 
 
 class ServiceDeployment(Deployment):
@@ -86,6 +96,9 @@ class ServiceDeployment(Deployment):
         for node, why in members.start_failures.items():
             if why == ANSWERS_WITH_ERRORS:
                 raise FailsWithoutFault(f"the system did not start: {node} {why}.", mark)
+        for name, service in self.parts.experiment.system.services.items():
+            for node in members.start_failures.keys() & self.parts.placement.get(name, ()):
+                _check_settings(service, members.data_directory(node).with_name("stderr.log"))
 
     async def _start_with_restarts(self, nodes: list[str]) -> None:
         """Start nodes. A container that relies on its `restart` may fail again and again until its `start_timeout`."""
@@ -156,3 +169,17 @@ class ServiceDeployment(Deployment):
             if name not in self.router.network.connected_nodes and name not in system.left_out_nodes():
                 why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
                 self.parts.journal.beyond_network_faults(name, why)
+
+
+def _check_settings(service: ServiceTable, log: Path) -> None:
+    """Raise BadInput if a server that did not start has `settings`. Name the one that its log complains of."""
+    if not (places := service.setting_places):
+        return
+    text = mask(log.read_text(errors="replace"))
+    complaints = [printable(" ".join(found[0].split()), MAX_LINE_CHARS) for found in COMPLAINT.finditer(text)]
+    for complaint in complaints:
+        for name, place in places.items():
+            if re.search(rf"\b{re.sub('[-_]', '[-_]', name)}\b", complaint, re.IGNORECASE):
+                raise BadInput([replace(place, what=f"{service.subject} rejects it: {complaint}", source="")])
+    problem = f"{service.subject} did not start, perhaps because of it: {next(iter(complaints), f'see {log}')}"
+    raise BadInput([replace(place, what=problem, source="") for place in places.values()])

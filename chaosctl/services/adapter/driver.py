@@ -56,7 +56,8 @@ class SystemDriver:
     def __init__(self, instructions: "Instructions", abort: Callable[[str], NoReturn] = sys.exit) -> None:
         system_class, written_options = instructions.recipe.load()
         options = msgspec.convert(written_options, system_class.Options)
-        node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
+        node = instructions.node
+        node = msgspec.structs.replace(node, password=expand(node.password), settings=expand(node.settings))
 
         self._idle_clients: list[Client] = []
         # For the adapter's own calls: the setup, queries, and the questions whether the node is ready or leads. Such a

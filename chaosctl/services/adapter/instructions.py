@@ -79,7 +79,7 @@ class _Service:
         password = store_in_environment("server", SERVER_PASSWORD) if is_tested else ""
         return Instructions(
             recipe=ServerRecipe(kind, self._table.options),
-            node=replace(node, password=password, is_tested=is_tested),
+            node=replace(node, password=password, is_tested=is_tested, settings=self._table.settings),
             namespaces=self._carrier.namespaces[node.name],
             start_timeout=self._table.start_timeout,
             timeout=self._experiment.workload.timeout if is_tested else MAX_QUERY_S,

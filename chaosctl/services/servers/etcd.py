@@ -44,6 +44,7 @@ class Etcd(System):
     failure_timeout_s = 1.0  # etcd's default election timeout.
     Options = EtcdOptions
     options: EtcdOptions
+    fixed_settings: ClassVar[dict[str, str]] = {"data_dir": "", "listen_client_urls": "", "listen_peer_urls": ""}
     _was_leader = False
     """Whether this member led when `term_led` was last called."""
 
@@ -62,6 +63,7 @@ class Etcd(System):
             "logger": "zap",
             "log-level": "warn",
         }
+        flags |= node.setting_texts()
         return [["etcd", *(f"--{name}={value}" for name, value in flags.items())]]
 
     def connect(self) -> HTTPConnection:

@@ -64,7 +64,7 @@ class Galera(MariaDb):
             create_server_folder(folder, "mysql")
 
         (command,) = super().start()
-        command += self._cluster_arguments(peers)
+        command += self._cluster_arguments(peers) + self._setting_flags()  # Of two values, the last counts.
         if is_restart:
             command.append(f"--wsrep-start-position={_recover_position(command)}")
         return [command]

@@ -70,6 +70,12 @@ class MariaDb(SqlSystem):
     scanner = MariaDbScanner
     Options = MariaDbOptions
     options: MariaDbOptions
+    fixed_settings: ClassVar[dict[str, str]] = {
+        "port": "",
+        "bind_address": "",
+        "datadir": "",
+        "transaction_isolation": "isolation",
+    }
 
     @classmethod
     def isolation_level(cls, options: MariaDbOptions) -> str:
@@ -99,7 +105,10 @@ class MariaDb(SqlSystem):
             arguments.append("--innodb-lock-wait-timeout=1")
         if self.options.innodb_snapshot_isolation:  # Older versions do not know it.
             arguments.append("--innodb-snapshot-isolation=ON")
-        return [[*run_as("mysql"), *_server_command(folder), *arguments]]
+        return [[*run_as("mysql"), *_server_command(folder), *arguments, *self._setting_flags()]]
+
+    def _setting_flags(self) -> list[str]:
+        return [f"--{name}={value}" for name, value in self.node.setting_texts("ON", "OFF").items()]
 
     @staticmethod
     def start_for_pattern(folder: Path, address: str, _options: MariaDbOptions) -> list[str]:

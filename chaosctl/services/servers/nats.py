@@ -49,6 +49,7 @@ class Nats(System):
     defaults: ClassVar[dict[str, str]] = {"start_timeout": "1m"}
     Options = NatsOptions
     options: NatsOptions
+    fixed_settings: ClassVar[dict[str, str]] = {"port": "", "listen": "", "jetstream": "", "cluster": ""}
     minimum_versions: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}
     _is_first_start: bool
     """Set by `start`: False when the node restarts after a crash."""
@@ -67,6 +68,9 @@ class Nats(System):
             settings["cluster"] = {"name": "chaosctl", "routes": routes, **addresses}
         if self.options != NatsOptions():  # Servers before 2.10 do not know this key, so omit the default.
             settings["jetstream"]["sync_interval"] = self.options.sync_interval
+        for path, value in node.settings.items():  # Such as "jetstream.max_file_store".
+            block, _, name = path.rpartition(".")
+            (settings.setdefault(block, {}) if block else settings)[name] = value
 
         config_file = Path(node.folder, "nats.conf")
         self._is_first_start = not config_file.exists()

@@ -109,6 +109,12 @@ class PostgreSql(SqlSystem):
     scanner = PostgreSqlScanner
     Options = PostgreSqlOptions
     options: PostgreSqlOptions
+    fixed_settings: ClassVar[dict[str, str]] = {
+        "port": "",
+        "listen_addresses": "",
+        "data_directory": "",
+        "default_transaction_isolation": "isolation",
+    }
     _local_readers: ClassVar["WeakKeyDictionary[Connection, Connection]"] = WeakKeyDictionary()
     """For each client, its connection to this node for transactions that only read."""
 
@@ -125,7 +131,7 @@ class PostgreSql(SqlSystem):
         if self.node.is_first and not data_folder.exists():
             self._create_database(data_folder)
 
-        command = _server_command(data_folder, self._settings())
+        command = _server_command(data_folder, self._settings() | self.node.setting_texts("on", "off"))
         if self.node.peers:
             command = self._agent_command(command, data_folder)
         return [[*run_as("postgres"), *command]]

@@ -61,6 +61,7 @@ class RabbitMq(System):
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
     Options = RabbitMqOptions
     options: RabbitMqOptions
+    fixed_settings: ClassVar[dict[str, str]] = {"listeners.tcp.1": "", "default_user": "", "default_pass": ""}
     _is_first_start: bool
     """Set by `start`: False when the node restarts after a crash."""
 
@@ -87,7 +88,8 @@ class RabbitMq(System):
         if self._is_first_start:
             (folder / "plugins").write_text("[].")  # None is enabled: this is an empty Erlang list.
             (folder / "definitions.json").write_text(json.dumps(_definitions()))
-            (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines()) + "\n")
+            settings = [f"{name} = {value}" for name, value in self.node.setting_texts().items()]
+            (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines() + settings) + "\n")
         variables = self._cluster_variables() if self._has_cluster else self._standalone_variables()
         self.environment = _folder_variables(folder) | variables
         return [[str(_server_program())]]

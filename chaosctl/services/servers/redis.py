@@ -104,13 +104,23 @@ class Redis(System):
     is_cluster = False
     Options = RedisOptions
     options: RedisOptions
+    fixed_settings: ClassVar[dict[str, str]] = {
+        "port": "",
+        "bind": "",
+        "dir": "",
+        "requirepass": "",
+        "appendonly": "sync",
+    }
 
     def start(self) -> list[list[str]]:
         host, port = self.node.listen_address(PORT)
         # Protected mode would refuse programs that have an IP address of their own, as with packets.
         network_flags = ["--bind", host, "--port", str(port), "--protected-mode", "no"]
         snapshot_flags = [] if self.options.sync == "default" else ["--save", ""]
-        return [[*_server_command(Path(self.node.folder), self.options), *network_flags, *snapshot_flags]]
+        command = [*_server_command(Path(self.node.folder), self.options), *network_flags, *snapshot_flags]
+        for name, value in self.node.setting_texts("yes", "no").items():
+            command += [f"--{name}", *(value.split() or [""])]
+        return [command]
 
     @staticmethod
     def start_for_pattern(folder: Path, _address: str, options: RedisOptions) -> list[str]:

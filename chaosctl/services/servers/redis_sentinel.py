@@ -53,6 +53,7 @@ class RedisSentinel(System):
     failure_timeout_s = DOWN_AFTER_MS / 1000
     Options = RedisSentinelOptions
     options: RedisSentinelOptions
+    fixed_settings: ClassVar[dict[str, str]] = {"port": "", "bind": "", "dir": "", "requirepass": ""}
     _is_first_start: bool
     """Set by `start`: False when the node restarts after a crash."""
 
@@ -86,6 +87,7 @@ class RedisSentinel(System):
             f"min-replicas-to-write {self.options.min_replicas_to_write}",
             "min-replicas-max-lag 1",
         ]
+        lines += [f"{name} " + (value or '""') for name, value in node.setting_texts("yes", "no").items()]
         if not node.is_first:
             primary = split_address(node.address(REDIS_PORT, node.names[0]))
             lines.append(f"replicaof {primary.host} {primary.port}")

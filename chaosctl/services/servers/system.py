@@ -85,6 +85,13 @@ class ServerNode(msgspec.Struct, frozen=True):
     """False beside an application. The server should then start empty, and keep all writes that it acknowledges."""
     container: Container | None = None
     """Set if the node belongs to a Compose project. `System.start` is then not called."""
+    settings: dict[str, Any] = {}
+    """The service's `settings`, which `System.start` passes on to the server."""
+
+    def setting_texts(self, true: str = "true", false: str = "false") -> dict[str, str]:
+        """Return the `settings` as text, with the server's words for booleans."""
+        words = {True: true, False: false}
+        return {name: words[value] if isinstance(value, bool) else str(value) for name, value in self.settings.items()}
 
     @property
     def login(self) -> Login | None:
@@ -157,6 +164,8 @@ class System:
     """Defaults for `start_timeout` and `network` of a service, if it is tested or has several nodes."""
     Options: ClassVar[type[SystemOptions]] = SystemOptions
     """The keys of the service's table `options`."""
+    fixed_settings: ClassVar[dict[str, str]] = {}
+    """Settings on which chaosctl relies, so that `settings` must not have them. Each with its option, if any."""
     minimum_versions: ClassVar[dict[str, str]] = {}
     """Options that older servers lack, each with the first version that has it."""
     max_clients: ClassVar[int] = 64

@@ -70,6 +70,7 @@ class ZooKeeper(System):
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "2m"}
     Options = ZooKeeperOptions
     options: ZooKeeperOptions
+    fixed_settings: ClassVar[dict[str, str]] = {"clientPort": "", "clientPortAddress": "", "dataDir": ""}
 
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
@@ -96,7 +97,7 @@ class ZooKeeper(System):
         for name in node.names:  # A server listens where its own line says, and reaches the others through theirs.
             election_port = split_address(node.route_to(ELECTION_PORT, name)).port
             settings[f"server.{node.number_of(name)}"] = f"{node.route_to(PEER_PORT, name)}:{election_port}"
-        return settings
+        return settings | node.setting_texts()
 
     def connect(self) -> Sessions:
         """Return the sessions of this node's clients. All threads share them, and they connect again by themselves.
