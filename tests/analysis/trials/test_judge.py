@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from chaosctl.analysis.history.event_types import MalformedEventError
-from chaosctl.analysis.history.trials import Answer, KnownEffect, KnownRequest, Outage, Sample, TracedId
+from chaosctl.analysis.history.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, Sample, TracedId
 from chaosctl.analysis.trials.judge import judge_trials
 from chaosctl.analysis.trials.rows import Redactor
 from tests.analysis.trials.recordings import (
@@ -600,7 +600,13 @@ def outage(*, is_proven):
     return Outage(what="It answers 500.", did_restart_help=True, is_proven=is_proven)
 
 
+def in_doubt(*, is_proven):
+    return InDoubt(servers=["db"], waited_s=30, is_proven=is_proven)
+
+
 OTHER_SYMPTOMS = {
+    "a branch in doubt hides half of the work": (SHOP.fault([PAID], in_doubt=in_doubt(is_proven=True)), "in doubt: db"),
+    "a branch after a short wait": (SHOP.fault([], ERROR, in_doubt=in_doubt(is_proven=False)), "in doubt?: db"),
     "all effects": (traced(1, 1), "pass"),
     "an effect that may repeat": (traced(2, 1), "pass"),
     "an effect that may not": (traced(1, 2), "doubled: charge"),
