@@ -116,7 +116,11 @@ def _parse_with_overrides(
         diagnostics.positions = locate(text)
     if application := find_application(data, diagnostics):
         # This file takes its system from another one. Load that one alone first, so its errors point to its own lines.
-        if not load_file(application, catalogue, data.get("set", [])).has_own_requests:
+        inherited = load_file(application, catalogue, data.get("set", []))
+        for name, service in inherited.system.services.items():
+            for key, place in service.setting_places.items():
+                diagnostics.inherited_places["system", "services", name, "settings", key] = place
+        if not inherited.has_own_requests:
             raise BadInput(f"{application}: trials need workload.scenario or [expect.effects]. Use `run`.")
         data = with_application(data, application)
     diagnostics.override_by_path, override_errors = apply_overrides(data, overrides)

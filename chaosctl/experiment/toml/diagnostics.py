@@ -32,6 +32,8 @@ class Diagnostics:
         """The spelling in the file of each misspelt key, by its corrected path."""
         self.written_by_path: dict[KeyPath, KeyPath] = {}
         """Where the file has each table that the loader has moved, by its new path."""
+        self.inherited_places: dict[KeyPath, Diagnostic] = {}
+        """The results of `place_of` in the file that this one names as its `application`."""
         self._errors: list[Diagnostic] = []
         self._error_paths: set[KeyPath] = set()
         """The paths that have an error, such as ("faults", 0, "kind")."""
@@ -61,7 +63,7 @@ class Diagnostics:
 
     def place_of(self, path: KeyPath) -> Diagnostic:
         """Return where a key is, for an error that shows only later."""
-        return self._diagnostic_at_path(path, "", at_key=True)
+        return self.inherited_places.get(path) or self._diagnostic_at_path(path, "", at_key=True)
 
     def has_error_at(self, *path: str | int) -> bool:
         """Return whether this path, an ancestor or a descendant has an error. Used to suppress follow-up errors."""

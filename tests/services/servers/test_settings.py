@@ -9,7 +9,7 @@ from tests.runner.trials.test_scenarios import require
 
 
 def plan_with(folder, kind, *settings):
-    """The settings begin in line 7."""
+    """The settings begin in line 7 of the application's file."""
     (folder / "app.toml").write_text(
         f"""name = "app"
 workload.scenario = ["true"]
@@ -20,7 +20,8 @@ kind = "{kind}"
 """
         + "\n".join(settings)
     )
-    return load_plan(folder / "app.toml", seed=1, overrides=(), simulate=False)
+    (folder / "trials.toml").write_text('name = "trials"\napplication = "app.toml"')
+    return load_plan(folder / "trials.toml", seed=1, overrides=(), simulate=False)
 
 
 @pytest.mark.parametrize(
