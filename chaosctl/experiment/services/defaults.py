@@ -13,6 +13,8 @@ The defaults go into the raw TOML before validation, where a value may have any 
 *draft*: an `Experiment` in which each invalid value has its default. Validation reports those values later.
 """
 
+import re
+
 import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
@@ -89,6 +91,8 @@ def _add_system_defaults(data: TomlTable, system: SystemTable, catalogue: Catalo
         server_class = catalogue.find_system(service.kind)
         if server_class:
             _add_server_defaults(table, server_class, is_tested=is_alone)
+        if _is_tls_required(name, system) and isinstance(table.setdefault("settings", {}), dict):
+            table["settings"].setdefault("ssl", True)
         if is_alone and (count := _node_count(service, server_class)):
             owner, key = (data["system"], "nodes") if is_short_form(tables) else (table, "replicas")
             owner.setdefault(key, count)
@@ -96,6 +100,14 @@ def _add_system_defaults(data: TomlTable, system: SystemTable, catalogue: Catalo
             data.setdefault("faults", [])  # chaosctl cannot isolate programs that it did not start.
     if system.has_named_programs or _has_own_requests(data, system):
         data["system"].setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
+
+
+def _is_tls_required(server: str, system: SystemTable) -> bool:
+    """Return whether a program gets a URL of a built-in PostgreSQL that works only with TLS."""
+    if system.services[server].kind != "postgresql" or system.services[server].container:
+        return False
+    texts = [text for table in (system, *system.services.values()) for text in table.environment.values()]
+    return any(re.search(rf"\{{{re.escape(server)}:.*\bsslmode=require", text) for text in texts)
 
 
 def _add_server_defaults(service: TomlTable, server_class: SystemClass, *, is_tested: bool) -> None:

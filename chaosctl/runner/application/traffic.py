@@ -27,7 +27,7 @@ from chaosctl.services.traffic.decoder import Decoder
 from chaosctl.services.traffic.ids import FollowedIds
 from chaosctl.services.traffic.redis import RedisParser
 from chaosctl.services.traffic.stream import Frame
-from chaosctl.services.traffic.tls import TlsFilter
+from chaosctl.services.traffic.tls import TlsFilter, has_tls
 
 MAX_REMEMBERED = 1024
 """How many requests per run, exchanges per connection, and IDs per exchange are kept, to bound the memory."""
@@ -51,6 +51,13 @@ class Traffic:
         self._redises = {node for node, kind in system.servers().items() if "redis" in load_system(kind).queries}
         self.denies_tls = False
         """Whether servers seem to offer no TLS. Trials need the labels, and a load does not."""
+        self.servers_with_tls = {
+            node
+            for name, nodes in system.replicas().items()
+            if has_tls(system.services[name].settings)
+            for node in nodes
+        }
+        """The exceptions. The proxy decrypts what they are sent."""
         self.why_unread: dict[str, str] = {}
         """By the node of a server: why requests to it could not be read, such as "TLS"."""
         self.denied_ns: dict[tuple[str, str], int] = {}
@@ -82,7 +89,8 @@ class Traffic:
         """Return a text for each link whose connections end unused after we have denied them TLS."""
         return [
             f"{client} hung up on {server} without a request, after chaosctl had offered no TLS, which it cannot read. "
-            "If either of them or the login requires TLS, make that optional for this test."
+            "If either of them or the login requires TLS, make that optional for this test. "
+            "The built-in PostgreSQL offers it with settings = { ssl = true }."
             for (client, server), time_ns in self.denied_ns.items()
             if time_ns >= since_ns and (client, server) not in self.working_links
         ]
@@ -162,12 +170,15 @@ class Connection:
         self._number = number
         self._clients = clients  # Several, if the proxy could not tell which of them has connected.
         self._server = server
-        self._tls_filter = TlsFilter()
+        self._tls_filter = TlsFilter(accepts=server in traffic.servers_with_tls)
         self._ids_by_exchange: dict[int, frozenset[str]] = {}
         self._in_transit: dict[int, LabelledMessage] = {}
 
     def without_tls(self, data: bytes, *, from_client: bool) -> tuple[bytes, bytes]:
         return self._tls_filter.apply(data, from_client=from_client) if self._traffic.denies_tls else (data, b"")
+
+    def for_client(self, data: bytes) -> bytes:
+        return self._tls_filter.for_client(data)
 
     def read(self, data: bytes, *, from_client: bool) -> Iterator[tuple[int, LabelledMessage]]:
         """Announce each message in the data, and yield it with the offset at which it starts."""

@@ -89,6 +89,9 @@ class Labeller(Protocol):
 class LabelledConnection(Protocol):
     """The messages of one connection."""
 
+    def for_client(self, data: bytes) -> bytes:
+        """Return the server's data, encrypted if `without_tls` has accepted TLS in its place."""
+
     def without_tls(self, data: bytes, *, from_client: bool) -> tuple[bytes, bytes]:
         """Return what to `read` and pass on in place of `data`, and what to answer its sender."""
 

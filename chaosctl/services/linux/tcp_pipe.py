@@ -265,7 +265,7 @@ class Pipe:
                     server = self._receiver if self._from_client else self._sender
                     server.has_forgotten.set()
                 raise ConnectionResetError
-            await self._receiver.send(segment)
+            await self._receiver.send(self._with_tls(segment))
             if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
                 for message in messages:
                     self._labelled_connection.delivered(message)
@@ -294,6 +294,11 @@ class Pipe:
         if messages and messages[-1].is_abandoned and messages[-1].hold and self._from_client:
             with trio.move_on_after(MAX_LATE_ANSWER_S):
                 await self._receiver.data_waiters.park()
+
+    def _with_tls(self, segment: Segment) -> Segment:
+        if self._from_client or self._labelled_connection is None or not isinstance(segment, bytes):
+            return segment
+        return self._labelled_connection.for_client(segment)
 
     async def _refuse(self, request: LabelledMessage) -> None:
         """Answer a request in place of the server, once that has answered all earlier ones."""

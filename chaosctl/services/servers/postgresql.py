@@ -35,6 +35,7 @@ from chaosctl.services.servers.postgresql_failover import (
 from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, MicroOperation, SqlSystem, WriteKind, select_column
 from chaosctl.services.servers.system import Refused, SystemOptions
 from chaosctl.services.servers.tables import PostgreSqlScanner
+from chaosctl.services.traffic.tls import certificate_command, has_tls
 from chaosctl.support.errors import RunError
 
 if TYPE_CHECKING:
@@ -153,6 +154,8 @@ class PostgreSql(SqlSystem):
     def _create_database(self, data: Path) -> None:
         """Create the data directory of the first primary. A server that is tested also gets the clients' tables."""
         _initdb(data)
+        if has_tls(self.node.settings):
+            initialize_data_folder(data, "postgres", certificate_command(data))
         single_user = [find_program("postgres"), "--single", "-F", "-D", str(data)]
         initialize_data_folder(data.parent, "postgres", [*single_user, "postgres"], "\n".join(SETUP_STATEMENTS))
         for name in self.options.extensions:

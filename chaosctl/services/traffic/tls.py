@@ -5,9 +5,18 @@
     SMTP          the reply to EHLO lists STARTTLS      we rename that
 
 Each of these is short, and is sent in one piece. If TCP splits one, the connection turns to TLS, and counts as unread.
+
+A client of the built-in PostgreSQL may require TLS. If that server has `ssl` in its settings, we answer "yes", and are
+the other end of the encryption. The server gets plain text.
 """
 
 import re
+import ssl
+import subprocess
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from chaosctl.services.traffic import postgresql, smtp
 from chaosctl.services.traffic.mariadb_wire import GREETING_START, Capability
@@ -24,13 +33,20 @@ _STARTTLS = re.compile(rb"^(250[ -])STARTTLS", re.IGNORECASE | re.MULTILINE)
 class TlsFilter:
     """Sees both directions of one connection."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, accepts: bool = False) -> None:
         self.has_denied = False
+        self._accepts = accepts
+        self._session: _Session | None = None
         self._is_new = True
         self._is_smtp = False
 
     def apply(self, data: bytes, *, from_client: bool) -> tuple[bytes, bytes]:
         """Return the bytes to pass on, and those to send back."""
+        if self._session:
+            return self._session.decrypt(data) if from_client else (data, b"")
+        if self._accepts and self._is_new and from_client and data == ENCRYPTION_REQUESTS[0]:
+            self._session = _Session()
+            return b"", b"S"
         if self._is_new and from_client and data in ENCRYPTION_REQUESTS:
             self.has_denied = True
             return b"", postgresql.ENCRYPTION_DECLINED
@@ -39,9 +55,55 @@ class TlsFilter:
         self.has_denied |= passed != data
         return passed, b""
 
+    def for_client(self, data: bytes) -> bytes:
+        """Return the server's bytes as the client must get them. Call this just before they are sent."""
+        return self._session.encrypt(data) if self._session else data
+
     def _without_offer(self, data: bytes) -> bytes:
         if self._is_new and (found := _MYSQL_CAPABILITIES.match(data)):
             capabilities = int.from_bytes(found[1], "little") & ~Capability.SSL
             return data[: found.start(1)] + capabilities.to_bytes(2, "little") + data[found.end(1) :]
         self._is_smtp |= self._is_new and data.startswith(smtp.GREETING)
         return _STARTTLS.sub(rb"\1XNOTHING", data) if self._is_smtp else data
+
+
+def has_tls(settings: dict[str, object]) -> bool:
+    return settings.get("ssl") in (True, "on")
+
+
+def certificate_command(folder: Path) -> list[str]:
+    """Return the command that writes a self-signed certificate and its key, under the names that PostgreSQL expects."""
+    key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", str(folder / "server.key")]
+    return ["openssl", "req", "-x509", "-subj", "/CN=localhost", *key, "-out", str(folder / "server.crt")]
+
+
+class _Session:
+    """The server's end of one encrypted connection. After an error, the client gets an alert and nothing else."""
+
+    def __init__(self) -> None:
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = _server_context().wrap_bio(self._incoming, self._outgoing, server_side=True)
+
+    def decrypt(self, data: bytes) -> tuple[bytes, bytes]:
+        """Return the plain text, and our part of the handshake."""
+        self._incoming.write(data)
+        plain = b""
+        with suppress(ssl.SSLError):  # Usually it only wants more data.
+            while part := self._tls.read():
+                plain += part
+        self._incoming.read()  # What follows an error or a close must not pile up.
+        return plain, self._outgoing.read()
+
+    def encrypt(self, data: bytes) -> bytes:
+        with suppress(ssl.SSLError):
+            self._tls.write(data)
+        return self._outgoing.read()
+
+
+@cache
+def _server_context() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    with TemporaryDirectory() as folder:
+        subprocess.run(certificate_command(Path(folder)), capture_output=True, check=True)
+        context.load_cert_chain(f"{folder}/server.crt", f"{folder}/server.key")
+    return context

@@ -52,7 +52,15 @@ def test_each_request_has_its_own_unread_stores():
 
 
 @pytest.mark.conformance
-def test_a_program_that_requires_tls_is_told_why_it_gets_none():
+def test_a_url_that_requires_tls_gets_it_and_is_still_read():
     require("postgresql")
     Path("stores.toml").write_text(STORES.replace('}/app"', '}/app?sslmode=require"'))
+    (event,) = events_of(read_run(Path(explore("stores.toml", "--limit=1")["folder"])).recording, WarmedUp)
+    assert "notes" in event.warm_up.requests[-1].writes
+
+
+@pytest.mark.conformance
+def test_a_program_that_requires_tls_is_told_why_it_gets_none():
+    require("postgresql")
+    Path("stores.toml").write_text(f'system.environment.PGSSLMODE = "require"\n{STORES}')
     assert "offered no TLS" in run_chaosctl("explore", "stores.toml", "--workers=1").stderr

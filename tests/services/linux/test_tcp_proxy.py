@@ -296,6 +296,7 @@ class ByteLabeller:
     def open(self, *_ends):
         return SimpleNamespace(
             read=self.read,
+            for_client=lambda data: data,
             without_tls=lambda data, **_direction: (data, b""),
             unfinished_start=lambda: None,
             delivered=lambda _message: None,
