@@ -87,6 +87,8 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
         cause = key = Cause(f"{request}, undone with {symptom.remains}")
     elif stall := _stall(trial, symptom):  # Whoever accepts that risk still needs a lock that works.
         cause = key = Cause(f"{request}, {stall}", subjects)
+    elif symptom.kind == "in doubt":  # One recovery serves all servers.
+        cause = Cause(symptom.kind)
     elif symptom.kind in _SHARED_CAUSES:
         cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
     return Suspect(
@@ -104,7 +106,6 @@ _SHARED_CAUSES: dict[SymptomKind, str] = {
     "lost": "missing",
     "half done": "missing",
     "hangs": "no timeout",
-    "in doubt": "in doubt",
     "touches others": "touches others",
     "extra": "extra",
     "instead": "instead",

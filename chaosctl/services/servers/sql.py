@@ -52,6 +52,9 @@ class SqlSystem(System):
     """The server's statements that extend an object and that overwrite it. Both take the key and a text."""
     _reader_connection: DbConnection = None
     _reader_login: Login | None = None
+    _has_branches = False
+    _had_branches = False
+    """Whether a branch was prepared at some time since the last reading of the tables."""
 
     def txn(self, client: DbConnection, micro_operations: list[MicroOperation]) -> list[MicroOperation]:
         """Run micro-operations in one transaction, and return them with the reads filled in."""
@@ -83,10 +86,15 @@ class SqlSystem(System):
         with self._reader(client) as connection:
             if isinstance(query, TablesQuery):
                 self.avoid_prepared_locks(connection)
-                return [self._table_reader.read(connection, query.after)]
+                # MariaDB may date a write at the start of its transaction, however long that has been prepared.
+                after, self._had_branches = "" if self._had_branches else query.after, self._has_branches
+                return [self._table_reader.read(connection, after)]
             if query.roll_back:
                 self.roll_back_branches(connection)
-            return list(self.prepared_branches(connection))
+            branches = self.prepared_branches(connection)
+            self._has_branches = bool(branches)
+            self._had_branches |= self._has_branches
+            return list(branches)
 
     def prepared_branches(self, connection: DbConnection) -> list[str]:
         """Return the IDs of the branches that wait for the second phase of a two-phase commit."""
