@@ -676,7 +676,7 @@ POWER_CUT = "lose-unsynced"
 Race = Literal["twice", "two-users", "together"]
 """Which second request a trial sends while it holds the first."""
 
-Until = Literal["timeout", "compensation", "lock-expiry", "poll"]
+Until = Literal["timeout", "compensation", "lock-expiry", "poll", "recovery"]
 """What a trial waits for while it holds a message (`runner/trials/holds.py`)."""
 
 

@@ -7,6 +7,7 @@ We do not guess that time, but watch for its effect, for at most `recovery_timeo
     compensation    the same, but the first retries are held too, so that the caller runs out of them
     lock-expiry     the lock of its sender is gone (`locks.py`), and the second request of a race has got through
     poll            the second request of a race has committed, and a program has polled its rows
+    recovery        a program has ended a prepared branch of its two-phase commit
 """
 
 from collections.abc import Callable
@@ -19,7 +20,7 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.trials.playback import Step
 from chaosctl.runner.trials.samples import MIN_WORK_PAUSE_NS, Sampler
-from chaosctl.services.traffic.labels import AnswerKind
+from chaosctl.services.traffic.labels import BRANCH_ENDS, AnswerKind
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_HELD_RETRIES = 4
@@ -53,7 +54,9 @@ class Hold:
     async def wait(self) -> None:
         """In a trial of one request: wait for what `until` names."""
         for held in self.messages()[:1]:
-            if held.is_answer:
+            if self._trial.until == "recovery":
+                await self._outlast_recovery(held)
+            elif held.is_answer:
                 await self._outlast_wait_for_answer(held)
             else:
                 await self._outlast_call(held)
@@ -81,6 +84,16 @@ class Hold:
         left_ns = held.time_ns + self._timeout_ns + NS_PER_S - self._clock.now_ns()
         await self._clock.wait_while(lambda: not has_happened(), timeout_ns=left_ns)
         return has_happened()
+
+    async def _outlast_recovery(self, held: LabelledMessage) -> None:
+        """Wait until the recovery has taken a slow coordinator for a dead one."""
+        client, ends = self._client, {f"{AnswerKind.OK} {label}" for label in BRANCH_ENDS}
+        if await self._wait_until(
+            lambda: any(each.label in ends for each in client.messages_since(held.time_ns)), held
+        ):
+            await client.wait_for_quiet()
+        else:
+            self._trial.not_outlasted = f"no program ended a prepared branch within {self._timeout_ns // NS_PER_S} s"
 
     # Races.
 

@@ -4,10 +4,12 @@ Such a trial waits for a timer of the application. So each kind of call gets one
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from chaosctl.analysis.history.trials import KnownRequest, UsualMessage, WarmUp
 from chaosctl.experiment.model import Race, Until
+from chaosctl.services.traffic.labels import prepares_branch
 
 
 class LongHold(NamedTuple):
@@ -25,7 +27,8 @@ def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHo
     holds: dict[object, LongHold] = {}
     for request in sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each)))):
         links = {(each.message.source, each.message.dest) for each in holds.values()}
-        for hold in (*_under_lock(request, warm_up), *_calls(request, warm_up, links), *_inserts(request, warm_up)):
+        calls = *_calls(request, warm_up, links), *_after_prepare(request, warm_up)[:1]
+        for hold in (*_under_lock(request, warm_up), *calls, *_inserts(request, warm_up)):
             # One label of SQL stands for any statement on its table, and only some of those may be fenced.
             route = request.name.partition(" #")[0] if hold.until == "lock-expiry" else ""
             holds.setdefault((str(hold.message), hold.race, route), hold)
@@ -44,6 +47,12 @@ def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, 
         is_first = call is next(each for each in remote if each.dest == call.dest)
         if len(steps) > 1 or (call.source, call.dest) not in tested_links:
             yield LongHold(request, call, "compensation" if is_first and len(remote) > 1 else "timeout")
+
+
+def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
+    """Return the step after each prepared branch, if something runs in the background that may be a recovery."""
+    steps = pairwise(_commits(request) if warm_up.polls else ())
+    return [LongHold(request, after, "recovery") for before, after in steps if prepares_branch(before.label)]
 
 
 def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
