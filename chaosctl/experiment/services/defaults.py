@@ -106,7 +106,8 @@ def _is_tls_required(server: str, system: SystemTable) -> bool:
     """Return whether a program gets a URL of a built-in PostgreSQL that works only with TLS."""
     if system.services[server].kind != "postgresql" or system.services[server].container:
         return False
-    texts = [text for table in (system, *system.services.values()) for text in table.environment.values()]
+    environments = [system.environment, *(service.environment for service in system.services.values())]
+    texts = [text for environment in environments for text in environment.values()]
     return any(re.search(rf"\{{{re.escape(server)}:.*\bsslmode=require", text) for text in texts)
 
 
