@@ -72,7 +72,9 @@ class Hold:
         calls = {(each.connection, each.exchange) for each in self.messages() if not each.is_answer}
 
         def is_unanswered() -> bool:
-            answers = (each for each in client.messages_since(self._since_ns) if each.is_answer)
+            # Earlier answers of a transaction have the same exchange.
+            later = dropwhile(lambda each: not each.hold, client.messages_since(self._since_ns))
+            answers = (each for each in later if each.is_answer)
             return not calls <= {(each.connection, each.exchange) for each in answers}
 
         await self._clock.wait_while(is_unanswered, timeout_ns=client.wait_limit_ns)
