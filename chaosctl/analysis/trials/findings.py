@@ -47,7 +47,9 @@ def findings_of(
 def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Collection[str]) -> dict[str, int]:
     """Return how many trials were done, undone or neither. An abort is "unclear" until the user has answered."""
     counts = Counter(done=0, undone=0, neither=0)
-    for each in (each for each in judgements if each.ending):
+    # A failover has two records, and counts once. Its follow-up decides if that was not simply done.
+    telling = [each for each in judgements if each.ending and not (each.trial.is_follow_up and each.ending == "done")]
+    for each in {each.trial.name: each for each in telling}.values():
         is_answered = each.ending == "unclear" and not open_suspect(each, warm_up, accept)
         counts["undone" if is_answered else each.ending] += 1
     return dict(counts)
