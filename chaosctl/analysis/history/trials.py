@@ -311,6 +311,7 @@ class Absence(Record, kw_only=True):
 
     node: str
     length_s: float = 0.0
+    """0 for a standby that acted as the leader after a single reset."""
     takeover_s: float | None = None
     """After what time another one acted in its place."""
 

@@ -40,7 +40,8 @@ def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
         return
     role = "standby" if trial.fault.get("standby") else "active replica"
     takeover = "" if absence.takeover_s is None else f" Another replica took over after {absence.takeover_s:.1f} s."
-    yield f"The {role} {absence.node} was {_state(trial)} for {absence.length_s:.1f} s.{takeover}"
+    what = f"was {_state(trial)} for {absence.length_s:.1f} s" if absence.length_s else "lost one connection"
+    yield f"The {role} {absence.node} {what}.{takeover}"
     if trial.is_follow_up:
         yield "This request came after it was back."
     if is_repeated and not trial.hits_active_replica:

@@ -136,9 +136,11 @@ class Trials:
                 # A request that overtakes another may take another path, and would do so again.
                 if not trial.missed or trial.is_serialized or trial.outage or trial.race == "together":
                     break
+            if self._needs_follow_up(trial) and not self._last_fault:  # A restart has ended any second leader.
+                trial = await self._try(once, known_causes)
             judgement = self._record(trial)
             if self._needs_follow_up(trial):
-                self._last_fault = None  # A restart would end a second leader.
+                self._last_fault = None  # So that no restart comes between the two.
                 judgement = self._record(await self._try(once, known_causes, trial.absence))
             if trial.missed or judgement.symptom:
                 break
@@ -184,7 +186,8 @@ class Trials:
 
         self._note_unsettled_work(trial, self.client.ids - earlier_ids)
         await self._check_scenario_failure(trial, steps)
-        await self._resampler.rule_out_takeovers(trial, steps)
+        if await self._resampler.rule_out_takeovers(trial, steps):
+            self._last_fault = None
         await self._rule_out_timers(trial)
         if not (trial.missed or trial.outage or trial.in_doubt or self._is_broken):
             await self._resampler.after(trial, steps, self._orders(steps, race))

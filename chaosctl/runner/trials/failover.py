@@ -13,8 +13,8 @@ request, whose write is held for a round of polls.
 from dataclasses import dataclass
 
 from chaosctl.analysis.history.trials import Absence, Trial
-from chaosctl.experiment.model import FaultTable
-from chaosctl.faults.link_faults import Delay
+from chaosctl.experiment.model import FaultTable, When
+from chaosctl.faults.link_faults import Delay, Reset
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.plan import PlannedFault
 from chaosctl.faults.schedule import Schedule
@@ -48,9 +48,7 @@ class Failover:
     async def begin(self) -> PlannedFault:
         """Do what comes before the request. Return the fault that waits for its message."""
         if self.fault.standby and not self.trial.is_follow_up:
-            self._fail((await self.replicas.active_first(self._service))[-1])
-            if self.fault.kind == "reset":  # A driver may try again for some seconds before it raises an error.
-                await self._clock.sleep(self._sampler.application.settle_ns)
+            await self._fail_standby((await self.replicas.active_first(self._service))[-1])
         # A crash loses its message. One that is held would keep the connection open, and with it an advisory lock.
         if self._hits_active and self.fault.kind == "crash":
             self._failure = self.schedule.add(self.fault)
@@ -98,6 +96,30 @@ class Failover:
         quiet_ns = next(step.quiet_ns for step in self._sampler.steps() if step.name == self.trial.requests[0])
         await self._clock.sleep(max(MIN_ROUND_NS, self._sampler.work_pause_ns, quiet_ns))
         await self._client.wait_for_quiet(quiet_ns)
+
+    async def _fail_standby(self, node: str) -> None:
+        if self.fault.kind != "reset":
+            self._fail(node)
+        elif await self._leads_after_one_error(node):
+            self.trial.absence = Absence(node=node)
+        else:
+            self._fail(node)
+            await self._clock.sleep(self._sampler.application.settle_ns)  # A driver may hide errors for some seconds.
+
+    async def _leads_after_one_error(self, node: str) -> bool:
+        """Reset one of its polls. A false leader may exit at the next error, as in redbeat#208, and so hide its bug."""
+        client, since_ns = self._client, self._clock.now_ns()
+        for poll in sorted(self.replicas.polls_of_standby(self._service))[-1:]:
+            when = When.model_validate({"from": node, "to": poll.dest, "message": poll.label})
+            reset = self.schedule.add(Reset(name=self.fault.name, when=when))
+            await self._let_work_end()
+            self.schedule.withdraw(reset)
+            await self._let_work_end()
+            since_ns = self._clock.now_ns()
+            await self._let_work_end()
+        # Only the last round counts: one that leads just while the errors last needs more of them.
+        sent = {client.kind_of(each) for each in client.messages_since(since_ns) if each.source == node}
+        return not sent.isdisjoint(self.replicas.active_polls[self._service])
 
     def _fail(self, node: str) -> None:
         self._node = node

@@ -85,10 +85,14 @@ class Replicas:
 
     def lease_servers(self, name: str) -> list[str]:
         """Return the services at which the replicas of a program seem to agree on their leader."""
-        calls = self._standby_polls[name] | self._lease_calls[name]
-        if not calls and self.active_polls[name]:
-            calls = set().union(*(self.polls.get(node, ()) for node in self._programs[name])) - self.active_polls[name]
-        return sorted({kind.dest for kind in calls})
+        return sorted({kind.dest for kind in self._lease_calls[name] | self.polls_of_standby(name)})
+
+    def polls_of_standby(self, name: str) -> set[MessageKind]:
+        """Return the polls with which a standby most likely asks for the lease, if the program has one."""
+        if not self.sampler.judge.warm_up.services[name].has_standby:
+            return set()
+        polls = set().union(*(self.polls.get(node, ()) for node in self._programs[name])) - self.active_polls[name]
+        return polls & self._lease_calls[name] or self._standby_polls[name] or polls
 
     async def active_first(self, name: str) -> list[str]:
         """Return the replicas of a program, a standby last. Their polls tell them apart, if anything does."""

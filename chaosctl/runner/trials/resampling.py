@@ -37,11 +37,13 @@ class Resampler:
     renew_programs: Callable[[], Awaitable[None]]
     _taken_over: set[tuple[str, Step]] = field(default_factory=set)
 
-    async def rule_out_takeovers(self, trial: Trial, steps: Sequence[Step]) -> None:
-        """Learn what differs under a new leader, if that could explain what a trial has left."""
+    async def rule_out_takeovers(self, trial: Trial, steps: Sequence[Step]) -> bool:
+        """Learn what differs under a new leader, if that could explain a trial. Return whether replicas restarted."""
+        count = len(self._taken_over)
         is_settled = not (trial.outage or trial.in_doubt or trial.missed)
         if is_settled and any(each.differences for each in self.sampler.judge.judge(trial).symptoms):
             await self._sample_takeovers(steps)
+        return len(self._taken_over) > count
 
     async def after(self, trial: Trial, steps: Sequence[Step], pairs: Sequence[Order]) -> None:
         """Sample the steps of a trial again if that could change its verdict. `pairs` are their serial orders."""
