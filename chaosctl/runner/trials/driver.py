@@ -281,7 +281,8 @@ class Trials:
             symptom = await injection.read()
         else:
             self.recovery.has_timed_out = False  # Each trial gets the whole examination.
-            wait = LateWork(injection, self._sampler, known_causes).wait
+            knows_one_leader = self._resampler.knows_one_leader(injection.steps[0])
+            wait = LateWork(injection, self._sampler, known_causes, knows_one_leader=knows_one_leader).wait
             unserved = await self.recovery.find_outage(wait, self.recovery.work_timeout_ns)
             if unserved and unserved[0].is_required:
                 trial.outage = Outage(what=f"Until then, {unserved[0].error}.", did_restart_help=True, is_proven=True)

@@ -24,6 +24,7 @@ from chaosctl.analysis.trials.normal import is_among
 from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.runner.application.waiting import Unfinished, wait_for_work
 from chaosctl.runner.trials.injection import Injection
+from chaosctl.runner.trials.resampling import UNSAMPLED_LEADER
 from chaosctl.runner.trials.samples import AFTERMATH_NS, Sampler
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -34,7 +35,10 @@ UNDECLARED_SETTLE_FACTOR = 3
 class LateWork:
     """The wait of one trial. `known_causes` have had the whole time already, and this wait adds its own."""
 
-    def __init__(self, injection: Injection, sampler: Sampler, known_causes: set[str]) -> None:
+    def __init__(
+        self, injection: Injection, sampler: Sampler, known_causes: set[str], *, knows_one_leader: bool
+    ) -> None:
+        self._knows_one_leader = knows_one_leader
         self._injection = injection
         self._trial = injection.trial
         self._sampler = sampler
@@ -75,6 +79,9 @@ class LateWork:
         self._new_words = sampler.judge.new_words(trial)
         if trial.in_doubt or not (symptom or trial.pending or self._new_words):
             return None
+        if self._may_differ_by_leader():
+            trial.missed = UNSAMPLED_LEADER
+            return None
 
         self._cause = f"{suspect_of(trial, symptom, sampler.judge.warm_up).cause}, " if symptom else ""
         if self._new_words and not (symptom and not symptom.is_question):  # Many endings share these words.
@@ -82,6 +89,14 @@ class LateWork:
         self._cause += ", ".join(backlog)
         trial.is_cut_short = self._cause in self._known_causes
         return Unfinished(self._patience_ns(timeout_ns), self._state())
+
+    def _may_differ_by_leader(self) -> bool:
+        """A job that names another replica looks unfinished for ever. The trial is repeated after such a sample."""
+        injection, trial = self._injection, self._trial
+        if not self._knows_one_leader or trial.race or trial.is_follow_up:
+            return False
+        differs = self._new_words or (self._is_work_missing and self._symptom and self._symptom.differences)
+        return bool(differs) and not self._sampler.client.missing_since(injection.since_ns, injection.steps[0].work)
 
     async def _retry_if_due(self) -> None:
         """Send a failed request again once per second, because a lock may have expired."""

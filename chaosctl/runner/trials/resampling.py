@@ -24,6 +24,8 @@ from chaosctl.runner.trials.samples import SAMPLE_COUNT, Observation, Sampler
 
 SERIES_LENGTH = 5
 
+UNSAMPLED_LEADER = "no sample had shown what another replica writes"
+
 Order = tuple[Sequence[Step], Race | None]
 """One request, or two in a row for a race."""
 
@@ -37,11 +39,17 @@ class Resampler:
     renew_programs: Callable[[], Awaitable[None]]
     _taken_over: set[tuple[str, Step]] = field(default_factory=set)
 
+    def knows_one_leader(self, step: Step) -> bool:
+        """Return whether a single one of several replicas has done a step's work in all samples."""
+        programs = self.replicas.first_active.keys() & {each.source for each in step.background_work}
+        return any((program, step) not in self._taken_over for program in programs)
+
     async def rule_out_takeovers(self, trial: Trial, steps: Sequence[Step]) -> bool:
         """Learn what differs under a new leader, if that could explain a trial. Return whether replicas restarted."""
         count = len(self._taken_over)
         is_settled = not (trial.outage or trial.in_doubt or trial.missed)
-        if is_settled and any(each.differences for each in self.sampler.judge.judge(trial).symptoms):
+        differs = is_settled and any(each.differences for each in self.sampler.judge.judge(trial).symptoms)
+        if differs or trial.missed == UNSAMPLED_LEADER:
             await self._sample_takeovers(steps)
         return len(self._taken_over) > count
 
