@@ -17,7 +17,7 @@ from chaosctl.faults.network.labelled import common_label, has_label
 from chaosctl.runner.application.relay import Reply
 from chaosctl.runner.application.scenario import MAX_REQUESTS, Copy, Request
 from chaosctl.runner.trials.client import MessageKind, TrialClient
-from chaosctl.runner.trials.prediction import Template, Transcript
+from chaosctl.runner.trials.prediction import Template, Transcript, Unpredictable
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 TOGETHER_NS = 30 * NS_PER_MS
@@ -77,6 +77,10 @@ class Scenario:
 
     operation: str | None
     steps: list[Step] = field(default_factory=list)
+
+    def explain(self, error: Unpredictable) -> str:
+        names = {step.number: step.name for step in self.steps}
+        return str(error).format(names.get(error.step, "an earlier request"))
 
 
 class Diverged(Exception):

@@ -1,39 +1,60 @@
-"""Predicts a later request of a scenario, so that it can be sent before an earlier one is answered.
+"""Makes a later request of a scenario, so that it can be sent before an earlier one is answered.
 
-Most of a request is the same in every copy. The rest comes from the copy's ID, from an earlier request or answer, or is
-drawn at random. `learn` finds those sources in a few whole copies:
+It is the request of another copy, with this copy's values put in. `learn` finds their places in a few whole copies:
 
-    POST /orders/17/cancel      "POST /orders/", the "id" in the answer to step 0, "/cancel"
-    POST /orders/18/cancel
+    POST /orders/17/notes   {"by": "Ann Lee"}       After "orders/" comes the "id" in the answer to step 0.
+    POST /orders/18/notes   {"by": "Dr. Bo Chan"}   The name is in no earlier message, so the test draws it freely.
 
-If a part comes from an answer that has not come yet, the two requests cannot overlap for a real client either.
+Only the test knows the form of what it draws, such as a valid IBAN or a time before another. So a new copy, the
+*donor*, runs up to that request, which the application never gets. Hexadecimal digits and UUIDs need no donor.
+
+If a value comes from an answer that has not come yet, the two requests cannot overlap for a real client either.
 """
 
 import json
 import re
-import secrets
-import string
+from base64 import b64decode, b64encode
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache
+from itertools import islice, pairwise
 from typing import NamedTuple
 from urllib.parse import parse_qsl, quote, quote_plus, unquote
+from uuid import uuid4
 
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 
 MAX_CHARS = 100_000
-"""Only this much of a message is searched for values, and a longer request is not predicted."""
+"""Only this much of a message is searched for values, and a longer request is not made."""
 
-MIN_RANDOM_CHARS = 4
+MIN_UNIQUE_CHARS = 8
+"""A shorter value also occurs by chance, so it is recognized by the text before it."""
+
+CONTEXT_CHARS = 24
+MAX_PLACES = 1000
+FIRST_MARK = 0xD800
+"""Each place is marked by a high surrogate, which no decoded text has."""
 
 _WORDS = re.compile(r"[^\s/?&=;,\"']+"), re.compile(r"[A-Za-z0-9]+")
-_RANDOM = re.compile(r"[A-Za-z0-9_-]*")
-_FORM_FIELD = re.compile(r'name="([^"]{1,100})"[^>]{0,300}?(?:value|content)="([^"]*)"')
-_ENCODINGS: dict[str, Callable[[str], str]] = {
-    "plain": str,
-    "path": lambda text: quote(text, safe=""),
-    "form": quote_plus,
-    "decoded": unquote,
-}
+_TOKEN = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f-]{21}|(?<![A-Za-z0-9])(?!\d+\b)[0-9a-f]{8,32}\b")
+_TIME = re.compile(r"(?:\d{4}-\d\d-\d\d.)?\d\d(?:(?::|%3A)\d\d){1,2}(\.\d*[1-9])?[.0]*Z?|\b[12]\d{9}\b(\.\d*[1-9])?")
+_BASIC_LOGIN = re.compile(r"Basic ((?:[A-Za-z0-9+/]{4})+(?:[A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?)")
+_FIELDS_IN_TEXT = (
+    re.compile(r'name="([^"]{1,100})"[^>]{0,300}?(?:value|content)="([^"]*)"'),
+    re.compile(r'\b(href|action|filename)="([^"]{1,300})"'),
+    re.compile(r'; name="([^"]{1,100})"\r\n\r\n(.{0,2000}?)\r\n--', re.DOTALL),
+)
+_ENCODINGS: tuple[Callable[[str], str], ...] = (
+    str,
+    lambda text: json.dumps(text)[1:-1],
+    lambda text: json.dumps(text, ensure_ascii=False)[1:-1],
+    lambda text: quote_plus(text, errors="replace"),
+    lambda text: quote(text, safe="", errors="replace"),
+    unquote,
+)
+
+_Column = list[str]
+"""One text for each copy."""
 
 
 class Transcript(NamedTuple):
@@ -43,125 +64,262 @@ class Transcript(NamedTuple):
     exchanges: Mapping[int, tuple[RelayedRequest, Response | None]]
 
 
+class Unpredictable(Exception):
+    """A request cannot be sent ahead of its time. The text says why, with `{}` for the name of `step`."""
+
+    def __init__(self, why: str, step: int) -> None:
+        super().__init__(why)
+        self.step = step
+
+
 class _Source(NamedTuple):
+    step: int
+    is_answer: bool
     name: str
-    encoding: str
 
 
-class _Random(NamedTuple):
-    examples: list[str]
+class _Place(NamedTuple):
+    source: _Source
+    encode: Callable[[str], str]
+    context: str
+    is_certain: bool
+    """False if the copies may have had that value there by chance."""
 
 
-Template = list[str | _Source | _Random]
+class Template(NamedTuple):
+    """How to make the request of step `later`. `texts` are those of the whole copies, with a mark in each place."""
+
+    later: int
+    places: list[_Place]
+    texts: _Column
+
+    @property
+    def needs_donor(self) -> bool:
+        return len({_TOKEN.sub("", text) for text in self.texts}) > 1
 
 
-def learn(transcripts: Sequence[Transcript], step: int, later: int) -> Template | None:
-    """Return how to make the request of step `later` once that of `step` has arrived, or None if that is impossible."""
-    sources = _sources(transcripts, step)
+def learn(transcripts: Sequence[Transcript], step: int, later: int) -> Template:
+    """Return how to make the request of step `later` once that of `step` has arrived. Raises Unpredictable."""
     texts = [_as_text(transcript.exchanges[later][0]) for transcript in transcripts]
-    answers = [_answers_before(transcript, later) for transcript in transcripts]
-    template: Template = []
-    while any(texts) and len(texts[0]) < MAX_CHARS:
-        if (found := _next_part(texts, sources, answers)) is None:
-            return None
-        part, values = found
-        template.append(part)
-        texts = [text[len(value) :] for text, value in zip(texts, values, strict=True)]
-    return None if any(texts) else template
+    if max(map(len, texts)) > MAX_CHARS:
+        raise Unpredictable(f"{{}} is longer than {MAX_CHARS // 1000} kB", later)
+    sources = _varying([_values_before(transcript, later) for transcript in transcripts])
+    places: list[_Place] = []
+    for source, values in sources.items():
+        is_known = (source.step, source.is_answer) <= (step, False)
+        while is_known and len(places) < MAX_PLACES and (place := _find_place(source, values, texts)):
+            texts = [_marked(text, place, value, len(places)) for text, value in zip(texts, values, strict=True)]
+            places.append(place)
+    _require_free(texts, sources, transcripts)
+    _require_unanswered(texts, transcripts, step, later)
+    return Template(later, places, texts)
 
 
-def predict(template: Template, transcript: Transcript, step: int) -> RelayedRequest | None:
-    """Return the request for a copy that has got as far as `step`, or None if it lacks a value."""
-    values = _known_values(transcript, step)
-    parts = []
-    for part in template:
-        if isinstance(part, _Source):
-            if part.name not in values:
-                return None
-            parts.append(_ENCODINGS[part.encoding](values[part.name]))
-        else:
-            parts.append(_draw(part.examples) if isinstance(part, _Random) else part)
-    head, _, body = "".join(parts).partition("\n\n")
-    first_line, *lines = head.split("\n")
-    method, _, target = first_line.partition(" ")
-    headers = {name: value for name, _, value in (line.partition(": ") for line in lines)}
-    return RelayedRequest(method, target, headers, body.encode(errors="surrogateescape"))
+def predict(template: Template, transcript: Transcript, donor: Transcript | None) -> RelayedRequest:
+    """Return the request for a copy that has got as far as the earlier step. Raises Unpredictable."""
+    text = _donated(template, donor) if donor else _with_new_tokens(template.texts)
+    values = _values_before(transcript, template.later)
+    for number, place in enumerate(template.places):
+        if place.source not in values:
+            raise Unpredictable("it uses a value of {} that is sometimes missing", place.source.step)
+        text = text.replace(chr(FIRST_MARK + number), place.encode(values[place.source]))
+    return _as_request(text)
 
 
-def _sources(transcripts: Sequence[Transcript], step: int) -> list[tuple[_Source, list[str]]]:
-    """Return all that is known at a step and differs between the copies, with its values, the longest first."""
-    tables = [_known_values(transcript, step) for transcript in transcripts]
-    sources = [
-        (_Source(name, encoding), [encode(table[name]) for table in tables])
-        for name in reversed(tables[0])  # Of equal values the latest: two counters may run side by side for a while.
-        if all(table.get(name) for table in tables) and len({table[name] for table in tables}) > 1
-        for encoding, encode in _ENCODINGS.items()
-    ]
-    sources.sort(key=lambda source: -len(source[1][0]))
-    return sources
+# Places.
 
 
-def _next_part(
-    texts: list[str], sources: list[tuple[_Source, list[str]]], answers: list[str]
-) -> tuple[str | _Source | _Random, list[str]] | None:
-    """Return the part with which all texts start, and its value in each. None if it may be from one of `answers`."""
-    if found := next((source for source in sources if all(map(str.startswith, texts, source[1]))), None):
-        return found
-    if len({text[:1] for text in texts}) == 1:
-        return texts[0][0], [texts[0][0]] * len(texts)
-    values = [_RANDOM.findall(text[:200])[0] for text in texts]
-    if min(map(len, values)) < MIN_RANDOM_CHARS or any(map(str.__contains__, answers, values)):
-        return None
-    return _Random(values), values
+def _varying(tables: list[dict[_Source, str]]) -> dict[_Source, _Column]:
+    """Return all that differs between the copies, the longest first."""
+    # Of equal values the latest: two counters may run side by side for a while.
+    columns = {source: [table.get(source, "") for table in tables] for source in reversed(tables[0])}
+    varying = [(source, values) for source, values in columns.items() if all(values) and len(set(values)) > 1]
+    return dict(sorted(varying, key=lambda each: -len(each[1][0])))
+
+
+def _find_place(source: _Source, values: _Column, texts: _Column) -> _Place | None:
+    """Return a place at which each text has its value."""
+    # Two clocks often agree on the second.
+    is_certain = _are_distinct(values) and not all(map(_has_whole_seconds, values))
+    for encode in _ENCODINGS:
+        encoded = list(map(encode, values))
+        if not all(map(str.__contains__, texts, encoded)):
+            continue
+        if min(map(len, encoded)) >= MIN_UNIQUE_CHARS:
+            return _Place(source, encode, "", is_certain)
+        for context in _contexts(encoded[0], texts[0]):
+            counts = {len(_pattern(context, value).findall(text)) for text, value in zip(texts, encoded, strict=True)}
+            if len(counts) == 1 and counts != {0}:
+                return _Place(source, encode, context, is_certain)
+    return None
+
+
+def _contexts(value: str, text: str) -> Iterator[str]:
+    """Yield what comes before a value: a name with its signs, or more than that, or only the signs."""
+    found = islice(re.finditer(rf"(?<!\d){re.escape(value)}(?![A-Za-z0-9])", text), MAX_PLACES)
+    befores = [text[max(0, each.start() - CONTEXT_CHARS) : each.start()] for each in found]
+    for ending in (r"[A-Za-z_]+\W*\Z", r"(?s).+", r"[\W_]+\Z"):
+        yield from dict.fromkeys(context for before in befores for context in re.findall(ending, before))
+
+
+def _pattern(context: str, value: str) -> re.Pattern[str]:
+    end = "(?![A-Za-z0-9])" if context else ""
+    return re.compile(f"(?<={re.escape(context)}){re.escape(value)}{end}")
+
+
+def _marked(text: str, place: _Place, value: str, number: int) -> str:
+    return _pattern(place.context, place.encode(value)).sub(chr(FIRST_MARK + number), text)
+
+
+def _are_distinct(values: _Column) -> bool:
+    return len(set(values)) == len(values) > 0
+
+
+def _has_whole_seconds(value: str) -> bool:
+    time = _TIME.search(value)
+    return time is not None and not any(time.groups())
+
+
+# What is left. If it were not free, the request would act on the data of the donor, and race with nothing.
+
+
+def _require_free(texts: _Column, sources: dict[_Source, _Column], transcripts: Sequence[Transcript]) -> None:
+    """Raise Unpredictable if the texts still have a value of a message that comes between the two requests."""
+    looked_up = []  # A test may draw a name, and first ask whether it is taken.
+    for source, values in sorted(sources.items()):
+        place = _find_place(source, values, texts)
+        if not (place and place.is_certain) or values in looked_up:
+            continue
+        if source.is_answer:
+            raise Unpredictable("it needs a value from the answer to {}", source.step)
+        if transcripts[0].exchanges[source.step][0].method != "GET":
+            raise Unpredictable("it needs a value that {} sends first", source.step)
+        looked_up.append(values)
+
+
+def _require_unanswered(texts: _Column, transcripts: Sequence[Transcript], step: int, later: int) -> None:
+    """Raise Unpredictable if the texts have a token or a rising number that is anywhere in an answer."""
+    words = list(map(_words_with_digits, texts))
+    constant = set(words[0]).intersection(*words)
+    left = [[word for word in each if word not in constant] for each in words]
+    for number in sorted(each for each in transcripts[0].exchanges if each < later):
+        taken = [_first_seen_in_answer(*each, number) for each in zip(left, transcripts, strict=True)]
+        if any(map(_may_be_ids, zip(*taken, strict=False))):
+            if number < step:
+                raise Unpredictable("chaosctl cannot tell which value it takes from the answer to {}", number)
+            raise Unpredictable("it needs a value from the answer to {}", number)
+
+
+def _first_seen_in_answer(words: list[str], transcript: Transcript, step: int) -> list[str]:
+    request, response = transcript.exchanges[step]
+    if not (words and response):
+        return []
+    answer = f"{response.headers} {response.cookies} {response.body[:MAX_CHARS].decode(errors='replace')}"
+    new = set(_words_with_digits(answer)) - set(_words_with_digits(request.target))
+    return [word for word in words if word in new]
+
+
+def _words_with_digits(text: str) -> list[str]:
+    return [word for word in _WORDS[1].findall(_TIME.sub(" ", text)) if not word.isalpha()]
+
+
+def _may_be_ids(words: Sequence[str]) -> bool:
+    if max(map(len, words)) >= MIN_UNIQUE_CHARS:
+        return True
+    return all(map(str.isdigit, words)) and all(int(one) < int(other) for one, other in pairwise(words))
+
+
+# New free values.
+
+
+def _donated(template: Template, donor: Transcript) -> str:
+    """Return the request of a donor, with a mark in each place."""
+    text, values = _as_text(donor.exchanges[template.later][0]), _values_before(donor, template.later)
+    for number, place in enumerate(template.places):
+        if value := values.get(place.source):
+            text = _marked(text, place, value, number)
+        if place.is_certain and chr(FIRST_MARK + number) not in text:
+            raise Unpredictable("it does not always use a value of {} in the same way", place.source.step)
+    return text
+
+
+def _with_new_tokens(texts: _Column) -> str:
+    @cache  # The boundary of a multipart body comes several times.
+    def draw(token: str) -> str:
+        if any(token in text for text in texts[1:]):
+            return token
+        return str(uuid4()) if "-" in token else uuid4().hex[: len(token)]
+
+    return _TOKEN.sub(lambda found: draw(found[0]), texts[0])
+
+
+# Messages as texts and values.
 
 
 def _as_text(request: RelayedRequest) -> str:
-    headers = "".join(f"\n{name}: {value}" for name, value in request.headers.items())
+    headers = "".join(f"\n{name}: {_decoded_login(value)}" for name, value in request.headers.items())
     return f"{request.method} {request.target}{headers}\n\n{request.body.decode(errors='surrogateescape')}"
 
 
-def _answers_before(transcript: Transcript, later: int) -> str:
-    answers = (response for number, (_, response) in transcript.exchanges.items() if number < later and response)
-    return "".join(f"{each.headers}{each.cookies}{each.body[:MAX_CHARS]!r}" for each in answers)
+def _as_request(text: str) -> RelayedRequest:
+    head, _, body = text.partition("\n\n")
+    first_line, *lines = head.split("\n")
+    method, _, target = first_line.partition(" ")
+    headers = {name: _encoded_login(value) for name, _, value in (line.partition(": ") for line in lines)}
+    return RelayedRequest(method, target, headers, body.encode(errors="surrogateescape"))
 
 
-def _draw(examples: list[str]) -> str:
-    """Return a text like these. Where they agree, as in the dashes of a UUID, it does too."""
-    used = set("".join(examples)) - {"-", "_"}
-    alphabets = (string.digits, string.hexdigits[:16], string.ascii_lowercase, string.ascii_lowercase + string.digits)
-    alphabet = next((each for each in alphabets if used <= set(each)), string.ascii_letters + string.digits)
-    columns = zip(*examples, strict=False)
-    return "".join(column[0] if len(set(column)) == 1 else secrets.choice(alphabet) for column in columns)
+def _decoded_login(header: str) -> str:
+    """Base64 would hide whose name it has. No header has the NUL that marks the result."""
+    login = _BASIC_LOGIN.fullmatch(header)
+    return "\0" + b64decode(login[1]).decode(errors="surrogateescape") if login else header
 
 
-def _known_values(transcript: Transcript, step: int) -> dict[str, str]:
-    """Return all that a copy has shown when it has sent the request of a step, and has no answer to it yet."""
-    values = {"id": transcript.id}
-    for number, (request, response) in sorted(transcript.exchanges.items()):
-        if number <= step:
-            fields = [("target", request.target), *request.headers.items()]
-            values |= {f"request {number} {name}": value for name, value in _values(fields, request.body)}
-        if number < step and response:
-            fields = [(name.decode("latin-1"), value) for name, value in response.headers.items() if name != b"date"]
-            fields += [(cookie.partition("=")[0], cookie.partition(";")[0]) for cookie in response.cookies]
-            values |= {f"answer {number} {name}": value for name, value in _values(fields, response.body)}
+def _encoded_login(header: str) -> str:
+    return f"Basic {b64encode(header[1:].encode(errors='surrogateescape')).decode()}" if header[:1] == "\0" else header
+
+
+def _values_before(transcript: Transcript, later: int) -> dict[_Source, str]:
+    """Return the fields of the messages before the request of a step, and each word of them."""
+    fields = {_Source(0, is_answer=False, name="id"): transcript.id} | _sent_fields(transcript)
+    for number, (_request, response) in transcript.exchanges.items():
+        if response:
+            head = [(name.decode("latin-1"), value) for name, value in response.headers.items() if name != b"date"]
+            head += [(cookie.partition("=")[0], cookie.partition(";")[0]) for cookie in response.cookies]
+            fields |= {
+                _Source(number, is_answer=True, name=name): value for name, value in _fields(head, response.body)
+            }
+    values = {}
+    for source in sorted((each for each in fields if each.step < later), key=lambda each: each[:2]):
+        for level, pattern in enumerate(_WORDS):
+            for number, word in enumerate(pattern.findall(_TIME.sub(" ", fields[source][:2000]))):
+                values[source._replace(name=f"{source.name}[{level}.{number}]")] = word
+        values[source] = fields[source]
     return values
 
 
-def _values(fields: list[tuple[str, str]], body: bytes) -> Iterator[tuple[str, str]]:
-    """Yield the named values of one message, and each word of them."""
+def _sent_fields(transcript: Transcript) -> dict[_Source, str]:
+    fields = {}
+    for number, (request, _response) in transcript.exchanges.items():
+        path, _, query = request.target.partition("?")
+        head = [*(("path", part) for part in path.split("/")), *parse_qsl(query)]
+        head += [(name, _decoded_login(value)) for name, value in request.headers.items()]
+        fields |= {_Source(number, is_answer=False, name=name): value for name, value in _fields(head, request.body)}
+    return fields
+
+
+def _fields(head: list[tuple[str, str]], body: bytes) -> Iterator[tuple[str, str]]:
+    """Yield the values of one message, each with a name of its own."""
     text = body[:MAX_CHARS].decode(errors="replace")
     try:
-        fields = [*fields, *_leaves(json.loads(text), "body")]
+        in_body = list(_leaves(json.loads(text), "body"))
     except (ValueError, RecursionError):
-        fields = [*fields, *(_FORM_FIELD.findall(text) or parse_qsl(text) or [("body", text[:200])])]
+        in_body = [field for pattern in _FIELDS_IN_TEXT for field in pattern.findall(text)]
+        in_body = in_body or parse_qsl(text) or [("body", text[:200])]
     seen: Counter[str] = Counter()
-    for name, value in fields:
+    for name, value in head + in_body:
         seen[name] += 1
         yield f"{name}#{seen[name]}", value
-        for level, pattern in enumerate(_WORDS):
-            words = pattern.findall(value[:2000])
-            yield from ((f"{name}#{seen[name]}[{level}.{number}]", word) for number, word in enumerate(words))
 
 
 def _leaves(value: object, path: str) -> Iterator[tuple[str, str]]:

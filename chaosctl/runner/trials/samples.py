@@ -28,7 +28,7 @@ from chaosctl.runner.trials.branches import Branches
 from chaosctl.runner.trials.changes import ChangeWatcher
 from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.playback import Diverged, Playback, Scenario, Step
-from chaosctl.runner.trials.prediction import predict
+from chaosctl.runner.trials.prediction import Transcript, Unpredictable, predict
 from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_MS
 
@@ -110,13 +110,24 @@ class Sampler:
     async def copies_at(self, steps: Sequence[Step], race: Race | None) -> AsyncIterator[WaitingCopies]:
         """Bring new copies up to the first of one or two steps, and end them afterwards. Raises Diverged."""
         first = min(steps, key=lambda step: step.number)
+        donor = await self._donor(first, max(steps, key=lambda step: step.number))
         with ExitStack() as stack:
             count = 2 if race == "two-users" else 1
             playbacks = [stack.enter_context(closing(self.start(first.scenario))) for _ in range(count)]
             requests = [await playback.go_to(first) for playback in playbacks]
             if count == 1:
-                requests = [playbacks[0].requests.get(each) or _predicted(playbacks[0], first, each) for each in steps]
+                requests = [
+                    playbacks[0].requests.get(each) or _predicted(playbacks[0], first, each, donor) for each in steps
+                ]
             yield WaitingCopies(playbacks, steps, requests)
+
+    async def _donor(self, first: Step, later: Step) -> Transcript | None:
+        """Let another copy draw the free values of a request that is sent ahead of its time, if it has any."""
+        if later not in first.templates or not first.templates[later].needs_donor:
+            return None
+        with closing(self.start(later.scenario)) as playback:
+            await playback.go_to(later)
+            return playback.transcript()
 
     # Taking samples.
 
@@ -253,10 +264,12 @@ class Sampler:
         )
 
 
-def _predicted(playback: Playback, first: Step, later: Step) -> Request:
+def _predicted(playback: Playback, first: Step, later: Step, donor: Transcript | None) -> Request:
     """Return the request that a copy will send after the answer to its current one. Raises Diverged."""
-    template = first.templates.get(later)
-    http = template and predict(template, playback.transcript(), first.number)
-    if not http:
-        raise Diverged(f"{later.name} needs an answer that has not come by then")
+    if later not in first.templates:
+        raise Diverged(f"{later.name} cannot be sent before the answer to {first.name}")
+    try:
+        http = predict(first.templates[later], playback.transcript(), donor)
+    except Unpredictable as error:
+        raise Diverged(f"{later.name} cannot be sent ahead of its time: {later.scenario.explain(error)}") from None
     return Request(later.label, playback.id, http, is_idempotent=later.is_idempotent, expected=later.expected_statuses)

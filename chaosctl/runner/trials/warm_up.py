@@ -24,7 +24,7 @@ from chaosctl.runner.trials.background import IDLE_NS, PAUSE_FACTOR, Background,
 from chaosctl.runner.trials.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKind
 from chaosctl.runner.trials.locks import find_lock
 from chaosctl.runner.trials.playback import Diverged, Scenario, Step
-from chaosctl.runner.trials.prediction import Transcript, learn
+from chaosctl.runner.trials.prediction import Transcript, Unpredictable, learn
 from chaosctl.runner.trials.samples import AFTERMATH_NS, SAMPLE_COUNT, Observation, Sampler
 from chaosctl.runner.trials.unread_stores import UnreadStores
 from chaosctl.runner.trials.usual_messages import unreachable_writes, usual_messages
@@ -328,16 +328,15 @@ class WarmUpRun:
             request = self._warm_up.request(step.name)
             for later in steps[position + 1 : position + 1 + NEIGHBOURS]:
                 other = self._warm_up.request(later.name)
-                if later.group == step.group:
-                    request.neighbours[later.name] = ""
-                elif not request.shares_data_with(other):
-                    continue
-                elif template := learn(self._transcripts, step.number, later.number):
-                    step.templates[later] = template
-                    request.neighbours[later.name] = ""
-                else:
-                    request.neighbours[later.name] = "that request needs an answer which has not come by then"
-                    continue
+                if later.group != step.group:
+                    if not request.shares_data_with(other):
+                        continue
+                    try:
+                        step.templates[later] = learn(self._transcripts, step.number, later.number)
+                    except Unpredictable as error:
+                        request.neighbours[later.name] = scenario.explain(error)
+                        continue
+                request.neighbours[later.name] = ""
                 await self._learn_overtaking(later, step)
 
     async def _learn_overtaking(self, later: Step, step: Step) -> None:

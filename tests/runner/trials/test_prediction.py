@@ -8,7 +8,7 @@ from uuid import UUID
 
 import pytest
 
-from chaosctl.runner.trials.prediction import MAX_CHARS, Transcript, learn, predict
+from chaosctl.runner.trials.prediction import MAX_CHARS, Transcript, Unpredictable, learn, predict
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 
 
@@ -38,7 +38,7 @@ def predicted(later, created=lambda _: answer(), paid=lambda _: answer(), new_an
 
     template = learn([transcript(copy) for copy in (1, 2, 3)], step=1, later=2)
     so_far = {0: (post("/new"), new_answer or created(4)), 1: (transcript(4).exchanges[1][0], None)}
-    return template and predict(template, Transcript(user(4), so_far), step=1)
+    return predict(template, Transcript(user(4), so_far), transcript(5) if template.needs_donor else None)
 
 
 PREDICTABLE = {
@@ -77,7 +77,8 @@ DEPENDENT = {
 
 @pytest.mark.parametrize(("later", "paid"), DEPENDENT.values(), ids=DEPENDENT)
 def test_request_that_needs_the_pending_answer_is_not_predicted(later, paid):
-    assert predicted(later, paid=paid) is None
+    with pytest.raises(Unpredictable, match="a value from the answer"):
+        predicted(later, paid=paid)
 
 
 def test_random_value_is_drawn_anew_in_the_same_form():
@@ -90,8 +91,29 @@ def test_random_value_is_drawn_anew_in_the_same_form():
 
 
 def test_copy_whose_answer_lacks_the_value_gets_no_prediction():
-    assert predicted(*PREDICTABLE["a bearer token"], new_answer=answer("[" * 5000)) is None
+    with pytest.raises(Unpredictable, match="sometimes missing"):
+        predicted(*PREDICTABLE["a bearer token"], new_answer=answer("[" * 5000))
 
 
 def test_huge_request_is_not_predicted():
-    assert predicted(lambda _: post("/x", "a" * MAX_CHARS)) is None
+    with pytest.raises(Unpredictable, match="longer than"):
+        predicted(lambda _: post("/x", "a" * MAX_CHARS))
+
+
+FREE = {
+    "a name": ["Ann Lee", "Dr. Bo Chan", "Zoë O'Neil", "Al Ng", "Eve Stone PhD"],
+    "a time": [f"2027-01-15T08:00:0{second}.{second}17Z" for second in range(5)],
+    "seconds since 1970": [1_800_000_000 + second for second in range(5)],
+    "a number": [512, 7, 4410, 63, 98],
+}
+
+
+@pytest.mark.parametrize("values", FREE.values(), ids=FREE)
+def test_free_value_comes_from_a_new_copy_and_the_id_from_this_one(values):
+    def note(order, value):
+        return post(f"/orders/{order}/notes", json.dumps({"value": value}))
+
+    def paid(copy):
+        return answer({"at": 1_799_999_999 + copy})
+
+    assert predicted(lambda n: note(n, values[n - 1]), lambda n: answer({"id": n}), paid) == note(4, values[4])
