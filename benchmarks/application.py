@@ -41,6 +41,8 @@ TRIAL_GOAL_S = 1
 WHOLE_SEARCH_GOAL_S = 60
 GITEA = Path(__file__).parents[1] / "examples" / "findings" / "gitea" / "gitea.toml"
 GITEA_GOAL_S = 180
+TCC = SHOP.with_name("tcc")
+TCC_GOAL_S = 240
 POLL_S = 0.25
 
 
@@ -54,7 +56,15 @@ def measure(size: Size) -> Iterator[Row]:
         yield from _workers()
         for rows in (10, 100_000):
             yield from _checkout(rows)
+        yield from _tcc()
         yield from _gitea()
+
+
+def _tcc() -> Iterator[Row]:
+    for name, verdict in {"hanging-try": "fail", "fixed": "pass"}.items():
+        search = explore(TCC / f"{name}.toml")
+        seconds = search.wall_s if search.verdict == verdict else math.inf
+        yield Row(f"TCC, {name}: verdict", seconds, "s", at_most=TCC_GOAL_S, note=f"{search.tried} trials")
 
 
 def _workers() -> Iterator[Row]:

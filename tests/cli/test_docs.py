@@ -36,6 +36,7 @@ import write_tables
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"})
+TRANSACTIONS = "your-transactions.md"
 INDEXES = [DOCS / "README.md", ROOT / "examples" / "README.md"]
 ALL_PAGES = [ROOT / "README.md", *PAGES]
 WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "tickets.toml", "locked.toml", "compose.yaml")
@@ -51,8 +52,8 @@ FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
 HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
-ENGLISH_PAGE_COUNT = 12
-MAX_WORDS = 11_450
+ENGLISH_PAGE_COUNT = 13
+MAX_WORDS = 11_850
 """The budget for all English pages together, so that a newcomer can read them in one sitting."""
 
 
@@ -116,6 +117,15 @@ def test_both_languages_have_the_same_tables():
     assert values("results.zh.md") == values("results.md")
 
 
+def test_each_classic_mistake_has_an_experiment_and_an_example_in_both_languages():
+    row = re.compile(r"\| `([\w/-]+)`[^|]*\| `chaosctl explore (\S+\.toml)")
+    english, translated = (row.findall((DOCS / name).read_text("utf-8")) for name in (TRANSACTIONS, "results.zh.md"))
+    assert english == translated != []
+    for experiment, example in english:
+        assert (ROOT / "experiments" / f"{experiment}.toml").is_file()
+        assert (ROOT / example).is_file()
+
+
 def _claims(page, column=2):
     """Return a column of the last table of a page, counted from 1."""
     table = page.read_text("utf-8").rpartition("|---|")[2].splitlines()[1:]
@@ -175,7 +185,7 @@ def checkout(tmp_path):
     [
         pytest.param(page, id=page.name, marks=IN_REAL_TIME if IS_FULL else [])
         for page in PAGES
-        if page.name != "extend.md"
+        if page.name not in ("extend.md", TRANSACTIONS)
     ],
 )
 def test_commands_exit_as_documented(page, checkout):
@@ -187,7 +197,7 @@ def test_commands_exit_as_documented(page, checkout):
         (checkout / name).write_text(source, "utf-8")
     skipped = {*NOT_RUN, *(table.command for table in TABLES)}
     if page.name == "results.zh.md":
-        skipped |= {command.text for command in find_commands(DOCS / "results.md")}
+        skipped |= {command.text for name in ("results.md", TRANSACTIONS) for command in find_commands(DOCS / name)}
     failures = []
     for command in dict.fromkeys(find_commands(page)):
         if command.text in skipped or any(word in command.text for word in WORDS_THAT_NEED_SERVERS):
