@@ -372,7 +372,10 @@ def keeps_answers_apart(case: Case) -> Anomaly | None:
 
 def answers_like_an_order(case: Case) -> Anomaly | None:
     """An answer whose status shows no error is one that some order gives. It may be a refusal with status 200."""
+    is_done = bool(case.fits) and case.fits[0].ending in (Ending.ONCE, Ending.SERIAL)
     for position, answer in enumerate(case.trial.answers if all(case.orders) else ()):
+        if answer.status == "202" and is_done:  # It has promised the work, and no more.
+            continue
         if case.has_failed[position] and not (answer.is_error or answer.is_refusal or case.has_lost_lock(position)):
             return Anomaly("unusual answer", ["answers"])
     return None

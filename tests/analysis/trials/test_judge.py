@@ -326,6 +326,8 @@ RACES = {
     "a valid request is refused": (REPEATABLE.race([PAYMENT], UNAUTHORIZED, OK), "refused: answers"),
     "both are refused for good": (GUARDED.race([], UNAUTHORIZED, UNAUTHORIZED), "refused: answers"),
     "the loser gets another refusal": (GUARDED.race([PAYMENT, PAID], UNAUTHORIZED, OK), "pass"),
+    "accepted, and done": (REPEATABLE.race([PAYMENT] * 2, Answer(status="202"), OK), "pass"),
+    "accepted, and not done": (REPEATABLE.race([PAYMENT], Answer(status="202"), OK), "other answer?: answers"),
     "an answer that no order gives": (REPEATABLE.race([PAYMENT], ERRORS, OK), "other answer?: answers"),
     "a server error": (REPEATABLE.race([PAYMENT], OK, ERROR), "remark"),
     "a server error with a part": (GUARDED.race([PAYMENT, PAYMENT, PAID], OK, ERROR), "race: payments"),
