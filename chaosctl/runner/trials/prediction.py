@@ -299,7 +299,7 @@ def _values_before(transcript: Transcript, later: int) -> dict[_Source, str]:
 
 
 def _sent_fields(transcript: Transcript) -> dict[_Source, str]:
-    fields = {}
+    fields: dict[_Source, str] = {}
     for number, (request, _response) in transcript.exchanges.items():
         path, _, query = request.target.partition("?")
         head = [*(("path", part) for part in path.split("/")), *parse_qsl(query)]
