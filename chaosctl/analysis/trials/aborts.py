@@ -67,7 +67,7 @@ class Remains:
     def _grade(self, row: Change) -> Grade:
         if row in self.possible_records:
             return self._grade_of_record(row)
-        if self._states.unfinished(row) or row.verb == "gone":
+        if self._states.unfinished(row) or row.verb == "gone" or self._is_surplus_refund(row):
             return Grade.WRONG
         if row.verb == "changed":
             paths = row.cells.keys() - self._states.other_words(row)
@@ -176,6 +176,16 @@ class Remains:
         if len(entries) == 2 * len(undoing):
             return Grade.RIGHT
         return Grade.DOUBT if undoing or self.records else Grade.WRONG
+
+    def _is_surplus_refund(self, row: Change) -> bool:
+        """A refund in double entry cancels out by itself. So count those that the scenario's own abort writes too."""
+        states, entries = self._states, self._others[kind_of(row)]
+        refunds = [
+            each
+            for each in filter(self._reversed_amounts, entries)
+            if any(states.is_sampled(each, path) for path in states.other_words(each))
+        ]
+        return row in refunds and 2 * len(refunds) > len(entries)
 
     def _has_counterpart(self, row: Change) -> bool:
         """Return whether an unusual row or call may undo this one: in the same place, or in a table of its own."""

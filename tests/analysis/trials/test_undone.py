@@ -226,3 +226,10 @@ def test_outcomes_apply_to_the_requests_of_a_scenario():
     assert run.fault([*refunded, changed("wallets", frozen=(0, 5))], ERROR).judgement().ending == "neither"
     assert run.fault([*refunded, ROOM], OK).verdict() == "not undone: hotels"
     assert "fits no outcome" in run.fault(refunded[2:], ERROR).judgement().symptom.title
+
+
+def test_second_refund_fails_although_double_entries_cancel_out():
+    paid, refund = ([entry(amount, kind=kind) for amount in (-50, 50)] for kind in ("charge", "refund"))
+    run = with_declined([BOOKED, *paid], [FAILED, *paid, *refund], [OK, CONFLICT])
+    assert run.fault([FAILED, *paid, *refund], ERROR).verdict() == "pass"
+    assert run.fault([FAILED, *paid, *refund, *refund], ERROR).verdict() == "not undone: ledger"
