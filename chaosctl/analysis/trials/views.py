@@ -54,7 +54,8 @@ def views_for(samples: Sequence[Sequence[Pair]]) -> Iterator[View]:
     if all(isinstance(new, str) for _old, new in pairs):
         words = [{word for pair in sample for word in _added_words(*pair)} for sample in samples if sample]
         constant = frozenset(set.intersection(*words))
-        yield View(lambda old, new: (_by_growth(old, new), constant.intersection(_added_words(old, new))))
+        if not all(_is_replaced(*pair) for pair in pairs):  # Another name may have any number of words.
+            yield View(lambda old, new: (_by_growth(old, new), constant.intersection(_added_words(old, new))))
         yield View(lambda old, new: (bool(new), constant.intersection(_added_words(old, new))))
         yield View(_by_growth)
     yield PRESENCE
@@ -144,6 +145,10 @@ def _by_growth(old: Cell, new: Cell) -> object:
     if isinstance(old, str) and isinstance(new, str):
         return "words", len(WORD.findall(new)) - len(WORD.findall(old))  # A bare 0 would equal False.
     return bool(new)
+
+
+def _is_replaced(old: Cell, new: Cell) -> bool:
+    return bool(old and new) and set(WORD.findall(str(old))).isdisjoint(WORD.findall(str(new)))
 
 
 def _added_words(old: Cell, new: Cell) -> Counter[str]:

@@ -84,3 +84,7 @@ def test_date_of_today_changes_only_at_midnight(later_s, expected):
 
 def test_month_from_a_last_day_is_a_month():
     assert verdict(lambda _: ("2030-12-31", "2031-01-31"), ("2031-01-31", "2031-02-28")) == "pass"
+
+
+def test_random_name_may_have_more_words_than_in_the_samples():
+    assert verdict(lambda number: ("Ann Lee", f"Bo{number} Ng{number}"), ("Ann Lee", "Dr. Al Chan")) == "pass"
