@@ -11,7 +11,7 @@ def test_a_death_is_recorded_before_a_pending_restart(monkeypatch):
         "chaosctl.runner.cluster.members.NodeStderr", lambda *_: Mock(refusal="", user_error="", explain=str)
     )
     runtime = Mock(slowdown=1, now_ns=lambda: 0, kept_waiting_ns=lambda _: 0, unread_line_count=lambda _: 0)
-    journal = Mock(runtime=runtime, zero_ns=0)
+    journal = Mock(runtime=runtime, zero_ns=0, now_ns=lambda: 0)
     members = Members(("n1",), Mock(restarts_after_exit=True, start_timeout_ns=0), (None, None), journal)
     members.start("n1")
     members.saw_exit("n1", incarnation=0, status=1)  # This schedules a restart.

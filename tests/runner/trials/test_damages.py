@@ -89,8 +89,8 @@ def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kin
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)  # Its `python3` has the drivers.
     endings, send = defaultdict(list), Injection.run
 
-    async def send_and_damage(injection, fault):
-        await send(injection, fault)
+    async def send_and_damage(injection, *arguments):
+        await send(injection, *arguments)
         assert not injection.trial.missed
         await trio.to_thread.run_sync(try_damages, kind, tunnel, injection, endings)  # This thread runs the proxy.
 
