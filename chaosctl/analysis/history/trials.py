@@ -173,6 +173,11 @@ class KnownLock(Record, kw_only=True):
     """The table and the path of each fencing token: a counter that rises by 1 whenever the lock is taken."""
 
 
+def route_of(request: str) -> str:
+    """Return the name of a request without its number: "POST /pay #2" runs the same code as "POST /pay"."""
+    return request.partition(" #")[0]
+
+
 class KnownRequest(Record, kw_only=True):
     """A request of the scenario, or an operation of the file."""
 

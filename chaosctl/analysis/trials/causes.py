@@ -17,7 +17,7 @@ from typing import Any, get_args
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.trials import Trial, WarmUp
+from chaosctl.analysis.history.trials import Trial, WarmUp, route_of
 from chaosctl.analysis.trials.judge import Judgement
 from chaosctl.analysis.trials.symptoms import Symptom, SymptomKind
 from chaosctl.experiment.validation.effects import MISSING_REASON
@@ -67,8 +67,7 @@ def open_suspect(judgement: Judgement, warm_up: WarmUp, accept: Collection[str])
 def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
     """Return a trial that went wrong, with its cause."""
     crashed = str(trial.fault.get("target", ""))
-    # "POST /pay #2" is the same code as "POST /pay".
-    request = " and ".join(sorted({name.partition(" #")[0] for name in trial.requests}))
+    request = " and ".join(sorted({route_of(name) for name in trial.requests}))
     subjects = frozenset(symptom.subjects)
     cause = key = Cause(f"{request}, {symptom.kind}", subjects)
 

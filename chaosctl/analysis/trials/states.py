@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 
-from chaosctl.analysis.history.trials import Cell, Change, Moment, Sample, Trial
+from chaosctl.analysis.history.trials import Cell, Change, Moment, Sample, Trial, route_of
 from chaosctl.analysis.trials.normal import Normal
 from chaosctl.analysis.trials.rows import ENTRIES, ROW_REFERENCE
 
@@ -27,7 +27,7 @@ class States:
     def __init__(self, normal: Normal, request: str, trial: Trial) -> None:
         self._normal = normal
         self._trial = trial
-        self._route = [each.name for each in normal.warm_up.requests if _route(each.name) == _route(request)]
+        self._route = [each.name for each in normal.warm_up.requests if route_of(each.name) == route_of(request)]
         self._route = list(filter(self._staged, self._route))
         self.is_known = request in self._route
         """Whether a sample was read at each commit. Otherwise an unfinished word would pass for an abort."""
@@ -189,10 +189,6 @@ def values_in(row: Change) -> Iterator[tuple[str, Cell]]:
 
 def numbers_at(path: str, rows: Sequence[Change]) -> list[float]:
     return [step for row in rows if (step := row.step_at(path))]
-
-
-def _route(request: str) -> str:
-    return request.partition(" #")[0]
 
 
 def _final_values(rows: Iterable[Change]) -> _Values:

@@ -168,7 +168,7 @@ class ChangeWatcher:
 
     def _changed_rows(self, service: str, rows: list[_ChangedRow], flattener: Flattener) -> Iterator[Change | None]:
         new_keys = self._note_new_keys(service, rows)
-        fields = self._fields_of_requests(flattener)
+        fields = self._fields_of_requests(flattener) if rows and service not in self._redises else {}
         for table, old, new in rows:
             if service in self._redises:
                 change = self._changed_key(flattener, old, new)

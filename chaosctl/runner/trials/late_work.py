@@ -84,7 +84,7 @@ class LateWork:
             return None
 
         self._cause = f"{suspect_of(trial, symptom, sampler.judge.warm_up).cause}, " if symptom else ""
-        if self._new_words and not (symptom and not symptom.is_question):  # Many endings share these words.
+        if self._new_words and (symptom is None or symptom.is_question):  # Many endings share these words.
             self._cause = f"{self._new_words}, "
         self._cause += ", ".join(backlog)
         trial.is_cut_short = self._cause in self._known_causes

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from chaosctl.analysis.history.trials import KnownRequest, UsualMessage, WarmUp
+from chaosctl.analysis.history.trials import KnownRequest, UsualMessage, WarmUp, route_of
 from chaosctl.experiment.model import Race, Until
 from chaosctl.services.traffic.labels import prepares_branch
 
@@ -30,7 +30,7 @@ def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHo
         calls = *_calls(request, warm_up, links), *_after_prepare(request, warm_up)[:1]
         for hold in (*_under_lock(request, warm_up), *calls, *_inserts(request, warm_up)):
             # One label of SQL stands for any statement on its table, and only some of those may be fenced.
-            route = request.name.partition(" #")[0] if hold.until == "lock-expiry" else ""
+            route = route_of(request.name) if hold.until == "lock-expiry" else ""
             holds.setdefault((str(hold.message), hold.race, route), hold)
     return list(holds.values())
 

@@ -28,7 +28,7 @@ from itertools import islice, zip_longest
 from typing import Any, NamedTuple, TypeVar
 
 from chaosctl.analysis.history.files.exploration import PlannedTrial
-from chaosctl.analysis.history.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp
+from chaosctl.analysis.history.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp, route_of
 from chaosctl.experiment.model import TAKEOVER, Race
 from chaosctl.experiment.services.default_plan import BURST_RESETS, OUTAGE_S
 from chaosctl.experiment.values import duration_text
@@ -96,7 +96,7 @@ class _Planner:
         self.request = request
         self._warm_up = warm_up
         self.messages = [message for message in request.messages if self._program_of(message)]
-        self.identity = request.name.partition(" #")[0], request.status, frozenset(map(str, self.messages))
+        self.identity = route_of(request.name), request.status, frozenset(map(str, self.messages))
         self._firsts = [message for message in self.messages if message.nth == 1]
         self.deliveries = [message for message in self._firsts if message.is_delivery]
         self._commits = [each for each in self._firsts if _is_commit(each)]

@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.files.exploration import PlannedTrial, Search
-from chaosctl.analysis.history.trials import KnownRequest, WarmUp
+from chaosctl.analysis.history.trials import KnownRequest, WarmUp, route_of
 from chaosctl.analysis.trials.causes import Suspect, group_by_cause
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import join_names
@@ -440,7 +440,7 @@ def _select(requests: list[KnownRequest], texts: Iterable[str]) -> list[KnownReq
     """Return what `--only` names. A whole name selects only itself, although a longer one may contain it."""
     names = set()
     for text in texts:
-        matches = [each.name for each in requests if text in (each.name, each.name.partition(" #")[0])]
+        matches = [each.name for each in requests if text in (each.name, route_of(each.name))]
         matches = matches or [each.name for each in requests if text.lower() in each.name.lower()]
         if not matches:
             valid = join_names([request.name for request in requests])
