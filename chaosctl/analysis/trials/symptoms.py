@@ -114,7 +114,7 @@ _WORDS: dict[Name, _Words] = {
         "May that number vary so much?",
     ),
     "unusual trait": _Words(
-        "other trait", "{sent}: among the rows with {trait}, {difference}", "May {subjects} differ in that?"
+        "other trait", "{sent}: among the rows with {trait}, {difference}", "Is that difference in {subjects} harmless?"
     ),
     "claims work": _Words(
         "claims work",
@@ -206,7 +206,7 @@ def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
     if anomaly.name == "no samples":
         return "They are lost."
     if anomaly.name == "in doubt" and trial.in_doubt and not trial.in_doubt.is_proven:
-        return "Its wait was short, because an earlier trial had waited for a recovery in vain."
+        return "chaosctl waited only briefly, because no recovery came in an earlier trial."
     if anomaly.name == "stuck before":
         return "No probe showed which one."
     if anomaly.name == "stuck" and trial.outage and not trial.outage.is_proven:
