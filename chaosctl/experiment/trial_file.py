@@ -27,6 +27,7 @@ from chaosctl.experiment.validation.effects import APPLICATION_KEYS
 from chaosctl.experiment.values import TomlTable, toml_assignments
 from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.support.masking import expand
+from chaosctl.support.text import safe_name
 from chaosctl.support.user_code import is_user_file
 
 INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle")
@@ -45,7 +46,7 @@ def trial_file(
     name: str, application: str, overrides: Sequence[str], fault: TomlTable | None, description: str = ""
 ) -> str:
     """Return the text of a file with at most one trial."""
-    keys = {"name": name, "description": description, "application": application, "set": list(overrides)}
+    keys = {"name": safe_name(name), "description": description, "application": application, "set": list(overrides)}
     lines = toml_assignments({key: value for key, value in keys.items() if value})
     if fault is not None:
         lines += ["", "[[faults]]", *toml_assignments(fault)]

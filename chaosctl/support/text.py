@@ -70,4 +70,4 @@ def safe_name(name: str) -> str:
     """Reduce a name to letters and digits of any script, dots, underscores and hyphens, for use as a file name."""
     spaced = "".join(char if char in "._-" or unicodedata.category(char)[0] in "LMN" else " " for char in name)
     hyphenated = "-".join(spaced.split()).strip(".-")
-    return hyphenated.encode()[:MAX_NAME_BYTES].decode(errors="ignore") or "unnamed"
+    return hyphenated.encode()[:MAX_NAME_BYTES].decode(errors="ignore").rstrip(".-") or "unnamed"

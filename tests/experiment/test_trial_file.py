@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.experiment.load import load
+from chaosctl.experiment.trial_file import trial_file
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 
@@ -66,3 +67,9 @@ def test_a_delay_that_holds_a_message_needs_no_amount(keys):
 def test_a_failover_needs_a_message_of_a_program_with_replicas(program, keys, message):
     with pytest.raises(BadInput, match=message):
         load(TRIAL.replace('"api"', f'"{program}"') + keys, catalogue())
+
+
+@pytest.mark.parametrize("name", ["shop-" * 40, "a" + "ü" * 99, "a" * 99 + ".b", 'POST /*/{id}: "${X}"\\\x7f\n'])
+def test_a_written_file_can_be_loaded_whatever_its_finding_is_called(name):
+    fault = {"request": "order", "kind": "reset", "when": {"from": "api", "to": "broker", "message": "SET {a}:*"}}
+    assert load(trial_file(name, str(SHOP), [], fault, description=name), catalogue()).description == name
