@@ -128,7 +128,7 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     timer: int = 0
     """If a timer of the node has woken that task since, the timer's number."""
     ids: tuple[str, ...] = ()
-    """The request IDs in the message. This field and the next five are set only in runs of a user's application."""
+    """The request IDs in the message. This field and the next six are set only in runs of a user's application."""
     connection: int = 0
     """The number of its connection, from 1. A message to or from a client has 0."""
     exchange: int = 0
@@ -138,6 +138,8 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """Whether it asks for a lasting change, as COMMIT does, or confirms one."""
     is_deadlock: bool = False
     """Whether it is the error with which a database ends a deadlock."""
+    sql: str = ""
+    """Its statements, abridged, with `?` for each value."""
     body: msgspec.Raw = msgspec.Raw(b"")
     why: str = ""
     """Why it was dropped, such as loss, cut, dest-dead or inbox-full."""

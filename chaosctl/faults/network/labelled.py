@@ -55,6 +55,8 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     """Those that it writes. A function or procedure that may write stands for its unknown tables: `fetch_job()`."""
     locks: bool = False
     """Whether it asks for a lock, as SELECT FOR UPDATE does. The locks that every write takes do not count."""
+    sql: str = ""
+    """Its statements, abridged, with `?` for each value."""
     is_delivered: bool = False
     is_abandoned: bool = False
     """Whether the client has closed the connection before this message was delivered."""

@@ -252,6 +252,7 @@ class Connection:
             reads=frame.reads,
             writes=frame.writes,
             locks=frame.locks,
+            sql=frame.sql,
             connection=self._number,
             exchange=frame.exchange,
             ids=ids,
@@ -289,6 +290,7 @@ def _sent_row(message: LabelledMessage) -> MessageRow:
         is_answer=message.is_answer,
         commits=message.commits,
         is_deadlock=message.is_deadlock,
+        sql=message.sql,
     )
 
 

@@ -88,6 +88,8 @@ class Meaning(msgspec.Struct, frozen=True):
     """Those that it writes. A function or procedure that may write stands for its unknown tables: `fetch_job()`."""
     locks: bool = False
     """Whether it asks for a lock, as SELECT FOR UPDATE does. The locks that every write takes do not count."""
+    sql: str = ""
+    """Its statements, abridged, with `?` for each value."""
 
     def answer(self, outcome: AnswerKind = AnswerKind.OK, *, is_deadlock: bool = False) -> "Meaning":
         """Return the meaning of the answer to this request."""

@@ -78,8 +78,10 @@ class MariaDbParser:
         match command:
             case Command.QUERY:
                 # Such a query begins with the number of its attributes. We cannot skip any to find the SQL.
-                if self._capabilities & Capability.QUERY_ATTRIBUTES and body[0]:
-                    raise Unreadable("query attributes")
+                if self._capabilities & Capability.QUERY_ATTRIBUTES:
+                    if body[0]:
+                        raise Unreadable("query attributes")
+                    body = body[2:]  # After that comes the number of their sets, which is always 1.
                 return Request(command, self._transactions.execute(sql.scan(body, sql.MARIADB)))
             case Command.PREPARE:
                 statement = sql.scan(body, sql.MARIADB)[0]

@@ -1,7 +1,7 @@
 """Labels for SQL statements: the verb and the table, such as `INSERT orders` for `insert into shop.orders values (7)`.
 
 This scans and does not parse. It runs on every query that passes the proxy, and must accept any dialect and text that
-was cut off. Literals and comments are removed first, so that no value can reach a label.
+was cut off. Literals and comments are removed first, so that no value can reach a label or a report.
 
 Below, `tokens` are the names, keywords, brackets and commas of a statement as written, and `words` are the same in
 upper case. If in doubt, a statement counts as one that may write.
@@ -15,6 +15,8 @@ from itertools import chain, pairwise
 from typing import NamedTuple
 
 from chaosctl.services.traffic.labels import BRANCH_ENDS, BRANCH_PREPARES, MAX_NAME_LENGTH, LabelList, Meaning
+from chaosctl.support.masking import mask_bytes
+from chaosctl.support.text import shorten
 
 # ruff: noqa: SIM905 - a list of words would take a line for each.
 
@@ -47,6 +49,19 @@ MARIADB = re.compile(
 MAX_CACHED_LENGTH = 8192
 """Without their literals, an application's queries repeat. Long ones would take too much memory in the cache."""
 
+MAX_TEXT_CHARS = 300
+MAX_LIST_CHARS = 60
+
+_DOUBT = "\x01"
+"""Replaces a literal whose end depends on the server's settings, or a nested comment. What follows may be a value."""
+
+_OTHER_VALUE = re.compile(r"(?:\$\?|(?:\b[xbn])?\?|\b[0-9]\w*|\b(?:true|false)\b)(?:[.?]|[0-9]\w*)*", re.IGNORECASE)
+_REPEATED_VALUES = re.compile(r"(\?(?:::\w+)?)(?:, ?\?(?:::\w+)?){3,}")
+_LONG_LIST = re.compile(
+    rf"\b(SELECT|SET|RETURNING|INTO \S+) ((?:(?! FROM | WHERE | VALUES\b|\bSELECT ).){{{MAX_LIST_CHARS},}})",
+    re.IGNORECASE,
+)
+
 _NAME = r"""(?:"[^"]*"|`[^`]*`|\w+)"""
 _TOKEN = re.compile(rf"{_NAME}(?:\.{_NAME})*|[();,]")
 
@@ -59,6 +74,8 @@ class Statement(NamedTuple):
     reads: frozenset[str] = frozenset()
     writes: frozenset[str] = frozenset()
     locks: bool = False
+    text: str = ""
+    """For reports: with `?` for each value."""
 
 
 UNKNOWN_STATEMENT = Statement("SQL", may_write=True)
@@ -66,18 +83,44 @@ UNKNOWN_STATEMENT = Statement("SQL", may_write=True)
 
 def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
     """Return the statements of a query: at least one. `dialect` is POSTGRESQL or MARIADB."""
-    text = dialect.sub(lambda match: match["name"] or " ", sql.decode(errors="replace"))
+    text = dialect.sub(_without_value, sql.decode(errors="replace"))
     return _scan_cached(text) if len(text) <= MAX_CACHED_LENGTH else _scan(text)
 
 
+def _without_value(match: re.Match[str]) -> str:
+    text = match[0]
+    if match["name"]:
+        return text
+    if text[0] in "-/#":
+        return _DOUBT if "/*" in text[2:] else " "
+    return _DOUBT if "\\" + text[0] in text else "?"
+
+
 def _scan(text: str) -> tuple[Statement, ...]:
-    statements: list[list[str]] = [[]]
-    for token in _TOKEN.findall(text):
-        if token == ";":  # noqa: S105 - no password.
-            statements.append([])
+    certain, doubt, _ = text.partition(_DOUBT)
+    shown = certain + doubt
+    statements, tokens, start = [], list[str](), 0
+    for token in _TOKEN.finditer(f"{text};"):
+        if token[0] == ";":
+            statements.append(_describe_statement(tokens)._replace(text=_abridged(shown[start : token.start()])))
+            tokens, start = [], token.end()
         else:
-            statements[-1].append(token)
-    return tuple(map(_describe_statement, statements))
+            tokens.append(token[0])
+    return tuple(statements)
+
+
+def _abridged(text: str) -> str:
+    """Return a statement as one short line. Lists of columns are cut first, because a condition or lock tells more."""
+    text = mask_bytes(text.encode(), replacement=b"*").decode(errors="replace")
+    if len(text) > MAX_CACHED_LENGTH:
+        text = f"{text[: MAX_CACHED_LENGTH // 2]} ... {text[-MAX_CACHED_LENGTH // 2 :].partition(' ')[2]}"
+    text = " ".join(re.sub('["`\0]', "", text).replace(_DOUBT, "? ...").split())
+    text = _REPEATED_VALUES.sub(r"\1, ...", _OTHER_VALUE.sub("?", text))
+    if len(text) > MAX_TEXT_CHARS // 2:
+        text = _LONG_LIST.sub(lambda found: f"{found[1]} {shorten(found[2], MAX_LIST_CHARS)}", text)
+    if len(text) > MAX_TEXT_CHARS:
+        text = shorten(text, MAX_TEXT_CHARS * 2 // 3) + text[-MAX_TEXT_CHARS // 3 :]
+    return text
 
 
 _scan_cached = lru_cache(maxsize=1024)(_scan)
@@ -328,6 +371,7 @@ class TransactionTracker:
         request_labels = LabelList()
         exchange = self._transaction_number
         commits = locks = False
+        text = ""
         reads: frozenset[str] = frozenset()
         writes: frozenset[str] = frozenset()
         for statement in statements:
@@ -338,8 +382,10 @@ class TransactionTracker:
             reads |= statement.reads
             writes |= statement.writes
             locks |= statement.locks
+            if statement.text:
+                text = shorten(f"{text}; {statement.text}", MAX_TEXT_CHARS) if text else statement.text
         label = "; ".join(request_labels.labels)
-        return Meaning(label, exchange, commits, reads=reads, writes=writes, locks=locks)
+        return Meaning(label, exchange, commits, reads=reads, writes=writes, locks=locks, sql=text)
 
     def set_status(self, *, is_open: bool) -> None:
         """Note whether a transaction is open after all requests so far."""

@@ -134,6 +134,7 @@ class ByteStream:
                 reads=meaning.reads,
                 writes=meaning.writes,
                 locks=meaning.locks,
+                sql=meaning.sql,
                 exchange=meaning.exchange,
                 ids=self.ids.find(bytes(self._message_head)) if ids is None else ids,
             )

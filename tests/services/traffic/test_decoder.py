@@ -508,3 +508,35 @@ def test_no_server_seems_to_offer_tls() -> None:
         tls_filter.apply(first, from_client=False)
         passed, _ = tls_filter.apply(b"250-a\r\n250 STARTTLS\r\n", from_client=False)
         assert (b"STARTTLS" not in passed) == tls_filter.has_denied == is_mail
+
+
+@pytest.mark.parametrize("name", [name for name in EXPECTED_LABELS if name.startswith(("postgresql", "mariadb"))])
+def test_plain_and_prepared_statements_have_their_text_without_values(name):
+    frames = decode(server_kind_of(name), load_recording(name))
+    inserts = [frame.sql.lower() for frame in frames if frame.label == "INSERT payments"]
+    assert inserts
+    assert all("insert into" in text and "?" in text and REQUEST_ID[:8] not in text for text in inserts)
+
+
+@pytest.mark.parametrize(
+    ("dialect", "values", "shown"),
+    [
+        (sql.POSTGRESQL, "'it''s', $a$x$a$, $12", "?, ?, ?)"),
+        (sql.POSTGRESQL, "1.5e10, 1_000, true /* ada */", "?, ?, ? )"),
+        (sql.POSTGRESQL, "1, 2, 3, 4, 5", "?, ...)"),
+        (sql.POSTGRESQL, "/* /* */ ada */ 1", "? ..."),
+        (sql.POSTGRESQL, r"'it\'s ada'", "? ..."),
+        (sql.MARIADB, "0xADA, x'ada0', \"ada\"", "?, ?, ?)"),
+        (sql.MARIADB, r"'C:\', 'ada; ada'", "? ..."),
+    ],
+    ids=["strings", "numbers", "list", "nested comment", "escape", "hexadecimal", "no escape"],
+)
+def test_no_spelling_of_a_value_reaches_the_text(dialect, values, shown):
+    statements = sql.scan(f"CALL\n  t2({values})".encode(), dialect)
+    assert "".join(each.text for each in statements) == f"CALL t2({shown}"
+
+
+def test_a_long_statement_keeps_its_table_condition_and_lock():
+    (statement,) = sql.scan(b"SELECT " + b'"t"."a", ' * 5000 + b"b FROM t WHERE id = 7 FOR UPDATE", sql.POSTGRESQL)
+    assert statement.text.endswith("... FROM t WHERE id = ? FOR UPDATE")
+    assert len(statement.text) < 120
