@@ -67,7 +67,9 @@ def host_on_processes(
     # `supervisor` and `deploy` come from the `with` below, which must surround `trio.run`.
     async def root_task() -> None:
         with interrupts.cancellable():
-            async with Processes(supervisor, slowdown=folder.slowdown) as runtime, trio.open_nursery() as nursery:
+            # In a search, the nodes are adapters that mostly sleep, and every message passes the runner.
+            runtime = Processes(supervisor, slowdown=folder.slowdown, watches_nodes=queue is None)
+            async with runtime, trio.open_nursery() as nursery:
                 conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), queue)
                 nursery.start_soon(conductor.deployment.carry_traffic, runtime)
                 async with quoting_logs(conductor.deployment.possible_causes):

@@ -23,6 +23,8 @@ WINDOW_S = 0.05
 MAX_WATCHED_THREADS = 4
 """Per process. To read the counters of hundreds of threads would itself delay the run."""
 
+MAX_SCHEDSTAT_BYTES = 128
+
 
 class Stall(NamedTuple):
     """A time in which a process could run but had no CPU."""
@@ -118,9 +120,9 @@ def _wait_ns_by_thread(pid: int) -> dict[str, int]:
     waits = {}
     try:
         for thread in os.listdir(threads_folder)[:MAX_WATCHED_THREADS]:
-            with open(f"{threads_folder}/{thread}/schedstat", "rb") as file:
+            with open(f"{threads_folder}/{thread}/schedstat", "rb", buffering=0) as file:
                 # The fields are: time on a CPU, time spent waiting for one, and the number of turns.
-                waits[thread] = int(file.read().split()[1])
+                waits[thread] = int(file.read(MAX_SCHEDSTAT_BYTES).split()[1])
     except (OSError, IndexError, ValueError):
         pass  # The process has exited, or this kernel has no `schedstat`.
     return waits

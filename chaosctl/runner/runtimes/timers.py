@@ -47,9 +47,10 @@ class Timers:
 
     async def sleep_until(self, time_ns: int) -> None:
         """Sleep until `time_ns`, and let earlier actions go first. This is a checkpoint even if the time has passed."""
-        await trio.lowlevel.checkpoint()
-        while (remaining_ns := time_ns - self.now_ns()) > 0:  # noqa: ASYNC110 - trio may wake us a bit early.
-            await trio.sleep(remaining_ns / NS_PER_S * self._slowdown)
+        while True:
+            await trio.sleep(max(0, time_ns - self.now_ns()) / NS_PER_S * self._slowdown)
+            if self.now_ns() >= time_ns:  # trio may wake us a bit early.
+                break
         # After a stall, `run` wakes together with us. Without its turn, the workload could end before its last fault
         # starts. The turns are bounded, because actions never catch up with a rate that is too high.
         for _ in range(2):

@@ -49,6 +49,9 @@ from chaosctl.support.errors import NOT_READY, SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
 
 POLL_S = 0.02
+MAX_POLL_S = 0.2
+"""A service that is slow to start is asked less often, because it needs the CPU."""
+
 LEADER_POLL_S = 0.1
 
 JsonObject = dict[str, Any]
@@ -119,10 +122,11 @@ def _wait_for_free_ports(instructions: Instructions) -> None:
 
 def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, timeout_s: float) -> None:
     """Repeat a step of the start, which returns its error. Exit at the deadline, after `timeout_s` in all."""
+    start_s = time.monotonic()
     while error := attempt():
         if time.monotonic() > deadline:
             exit_adapter(f"{NOT_READY} {timeout_s:g} s: {error}")
-        time.sleep(POLL_S)
+        time.sleep(min(MAX_POLL_S, max(POLL_S, (time.monotonic() - start_s) / 20)))
 
 
 # Serving the runner.
