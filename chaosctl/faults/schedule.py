@@ -83,7 +83,8 @@ class Schedule:
     def saw_labelled(self, message: LabelledMessage) -> None:
         """Report a message between a user's services, in place of `saw_message`. The runner reports all of these."""
         self._seen_labels.add(message.label)
-        self._notify_triggers(lambda trigger: trigger.saw_labelled(message), message.source, message)
+        if self._armed or self._active:
+            self._notify_triggers(lambda trigger: trigger.saw_labelled(message), message.source, message)
 
     def saw_event(self, event: EventRow) -> None:
         """Report a node's event. `control.leaders` must already reflect it."""

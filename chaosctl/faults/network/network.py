@@ -90,6 +90,8 @@ class Network:
         The proxy afterwards passes the message's bytes to `route`, like all other bytes. The latency of the link and
         all other effects apply there, so this method must not apply them too.
         """
+        if not self._effects:
+            return 0
         message = MessageInTransit(labelled.id, labelled.source, labelled.dest, type=labelled.label, size=0)
         delay_ns = 0
         is_reset = False
@@ -145,6 +147,12 @@ class Network:
         return cutting[0].occurrence if cutting else None
 
     # The state of links, for the TCP proxy and the packet switch.
+
+    def is_clear(self, source: str, dest: str) -> bool:
+        """Return whether `route` would let TCP data over this link arrive at once, and no fault would count it."""
+        if self._effects and any(effect.matches(source, dest, TCP_DATA) for effect in self._effects):
+            return False
+        return not self.power_cuts.get(source) and self._links[source, dest, TCP_DATA].fixed_ns == 0
 
     def bandwidth(self, source: str, dest: str) -> float | None:
         """Return the bytes per second to which faults limit the connections over a link; None without a limit."""

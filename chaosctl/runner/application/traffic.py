@@ -137,6 +137,8 @@ class Traffic:
 
     def request_ns(self, ids: frozenset[str]) -> int | None:
         """Return when the newest of these requests was first sent, or None if none was since time 0."""
+        if not ids:
+            return None
         return max(
             (self._first_sent_ns[request_id] for request_id in ids if request_id in self._first_sent_ns), default=None
         )

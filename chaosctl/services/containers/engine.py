@@ -96,9 +96,13 @@ class ContainerSignals:
         self._last_applied = trio.Event()
         self._sender.send_nowait((number, self._last_applied))
 
+    @property
+    def are_pending(self) -> bool:
+        return self._last_applied is not None and not self._last_applied.is_set()
+
     async def wait_until_applied(self) -> None:
         """Wait for the signals that were sent so far."""
-        if self._last_applied is not None and not self._last_applied.is_set():
+        if self._last_applied and self.are_pending:
             await self._last_applied.wait()
 
     async def apply(self, report: Callable[[str, str], None]) -> None:

@@ -227,6 +227,9 @@ class _ContainerEndpoint(Endpoint):
         await self.signals.wait_until_applied()
         await super().send(segment)
 
+    def send_nowait(self, data: bytes) -> bytes:
+        return data if self.signals.are_pending else super().send_nowait(data)
+
 
 async def _forward_without_faults(client: Endpoint, server: Endpoint) -> None:
     async def copy(sender: Endpoint, receiver: Endpoint) -> None:

@@ -5,14 +5,18 @@ to the receiver at that time:
 
     sender --> Pipe.read --> segments in flight --> Pipe.deliver --> receiver
 
+Most bytes meet no fault, and have nothing ahead of them. `read` hands those over itself, which saves turns of trio.
+
 Data, half-closes and resets arrive in order, as over a direct connection. A partition loses no bytes: they are sent
 again until it has healed. Only a reset, or a power cut of the sender, loses them.
 """
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import math
+import os
 import socket
 import struct
 import termios
@@ -109,6 +113,7 @@ class Pipe:
         self._may_count_as_ambiguous = len(sender.nodes) > 1  # Each connection counts only once.
         self._unfinished = b""  # The start of a request, which waits for its rest.
         self._unfinished_deadline = 0.0
+        self._unsent = b""  # What the receiver has not taken at once. It is encrypted already.
         self.closed = trio.Event()
         """Set when the sender's half-close has been delivered."""
 
@@ -145,7 +150,10 @@ class Pipe:
                 if part.ending is not None:
                     await self._transmit(part.ending)  # Behind the earlier messages, which still arrive.
                     return
-                await self._transmit_data(part.data, part.messages, part.delay_ns)
+                if self._is_unhindered(part):
+                    await self._hand_over(part)
+                else:
+                    await self._transmit_data(part.data, part.messages, part.delay_ns)
 
         if self._from_client and self._labelled_connection is not None:
             self._labelled_connection.client_left()
@@ -218,6 +226,24 @@ class Pipe:
             parts[-1].data = parts[-1].data[: -len(self._unfinished)]
         return parts
 
+    def _is_unhindered(self, part: _Part) -> bool:
+        if not part.data or part.delay_ns or self._in_flight_bytes or len(self._possible_links) > 1:
+            return False
+        if self._sender.has_forgotten.is_set() or self._receiver.has_forgotten.is_set():
+            return False
+        for message in part.messages:
+            if message.hold or message.pause or message.faults:
+                return False
+        return self._network.is_clear(*self._possible_links[0])
+
+    async def _hand_over(self, part: _Part) -> None:
+        """Give the receiver what it takes without a wait. An empty segment makes `deliver` send the rest."""
+        self._unsent = self._receiver.send_nowait(self._with_tls(part.data))
+        if self._unsent:
+            await self._transmit(b"", part.messages)
+        else:
+            self._note_delivered(part.messages)
+
     async def _transmit_data(self, data: bytes, messages: Sequence[LabelledMessage], delay_ns: int) -> None:
         """Transmit data in segments. The messages count as part of the last one."""
         while data:
@@ -265,10 +291,9 @@ class Pipe:
                     server = self._receiver if self._from_client else self._sender
                     server.has_forgotten.set()
                 raise ConnectionResetError
-            await self._receiver.send(self._with_tls(segment))
-            if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
-                for message in messages:
-                    self._labelled_connection.delivered(message)
+            unsent, self._unsent = self._unsent, b""
+            await self._receiver.send(unsent or (self._with_tls(segment) if isinstance(segment, bytes) else segment))
+            self._note_delivered(messages)
             await self._wait_for_late_answer(messages)
             if segment is _Flag.FIN:
                 self.closed.set()
@@ -295,10 +320,15 @@ class Pipe:
             with trio.move_on_after(MAX_LATE_ANSWER_S):
                 await self._receiver.data_waiters.park()
 
-    def _with_tls(self, segment: Segment) -> Segment:
-        if self._from_client or self._labelled_connection is None or not isinstance(segment, bytes):
-            return segment
-        return self._labelled_connection.for_client(segment)
+    def _note_delivered(self, messages: Sequence[LabelledMessage]) -> None:
+        if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
+            for message in messages:
+                self._labelled_connection.delivered(message)
+
+    def _with_tls(self, data: bytes) -> bytes:
+        if self._from_client or self._labelled_connection is None:
+            return data
+        return self._labelled_connection.for_client(data)
 
     async def _refuse(self, request: LabelledMessage) -> None:
         """Answer a request in place of the server, once that has answered all earlier ones."""
@@ -426,8 +456,8 @@ class Endpoint:
     async def receive(self) -> bytes:
         """Return the next data; nothing after a close or a reset."""
         try:
-            data = await self.stream.receive_some(MAX_SEGMENT_BYTES)
-        except trio.BrokenResourceError as error:
+            data = await _receive_some(self.stream.socket)
+        except OSError as error:
             self._note_broken(error)
             return b""
         except trio.ClosedResourceError:
@@ -464,7 +494,17 @@ class Endpoint:
             else:
                 await self.stream.send_eof()
         except trio.BrokenResourceError as error:
+            self._note_broken(error.__cause__)
+
+    def send_nowait(self, data: bytes) -> bytes:
+        """Send what fits into the socket's buffer, and return the rest."""
+        try:
+            return data[os.write(self.stream.socket.fileno(), data) :]
+        except ConnectionError as error:
             self._note_broken(error)
+        except OSError:
+            pass  # The buffer is full, or `send` will meet the same error.
+        return data
 
     async def flush(self) -> None:
         """Wait until all that was sent is acknowledged. A reset discards the rest."""
@@ -486,11 +526,24 @@ class Endpoint:
         zero = struct.pack("i", 0)
         return fcntl.ioctl(self.stream.socket, termios.TIOCOUTQ, zero) != zero
 
-    def _note_broken(self, error: trio.BrokenResourceError) -> None:
+    def _note_broken(self, error: BaseException | None) -> None:
         # Linux reports a reset only to the first call that meets it. If that is `send`, then `receive` sees what looks
         # like an orderly close. So we remember the reset here, for both.
-        self.was_reset |= isinstance(error.__cause__, ConnectionResetError)
+        self.was_reset |= isinstance(error, ConnectionResetError)
         self.stopped_receiving.set()
+
+
+async def _receive_some(sock: trio.socket.SocketType) -> bytes:
+    """Wait first, and then read. trio's streams first try to read, which between two messages is in vain."""
+    while sock.fileno() >= 0:
+        await trio.lowlevel.wait_readable(sock.fileno())
+        try:
+            return os.read(sock.fileno(), MAX_SEGMENT_BYTES)
+        except OSError as error:
+            if error.errno not in (errno.EAGAIN, errno.EBADF):  # Another task may have closed it since we woke.
+                raise
+    await trio.lowlevel.checkpoint()
+    raise trio.ClosedResourceError
 
 
 MAX_AMBIGUOUS_CONNECTIONS = 10

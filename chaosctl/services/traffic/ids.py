@@ -18,7 +18,7 @@ from contextlib import suppress
 from uuid import UUID
 
 MAX_FOLLOWED_IDS = 64
-"""Every message is searched for every followed ID, so this bounds the time that a message takes."""
+"""Every message is searched for every short ID, so this bounds the time that a message takes."""
 
 BLOCK_BYTES = 8
 
@@ -34,25 +34,41 @@ class FollowedIds:
 
     def __init__(self, ids: Iterable[str] = ()) -> None:
         self._searches: dict[str, _Search] = {}
+        self._ids_by_block: dict[int, set[str]] = {}
+        self._short_ids: set[str] = set()
         for request_id in ids:
             self.add(request_id)
 
     def add(self, request_id: str) -> None:
         """Follow this ID from now on, and forget the oldest if there are more than `MAX_FOLLOWED_IDS`."""
-        if request_id:
-            self._searches[request_id] = _Search(request_id)
+        if not request_id or request_id in self._searches:
+            return
+        search = self._searches[request_id] = _Search(request_id)
+        for block in search.blocks:
+            self._ids_by_block.setdefault(block, set()).add(request_id)
+        if not search.blocks:
+            self._short_ids.add(request_id)
         if len(self._searches) > MAX_FOLLOWED_IDS:
-            oldest_id = next(iter(self._searches))
-            del self._searches[oldest_id]
+            self._forget(next(iter(self._searches)))
 
     def find(self, message: bytes) -> frozenset[str]:
         """Return the followed IDs that a message has as text, as a binary UUID, or inside base64."""
-        blocks = {message[start : start + BLOCK_BYTES] for start in range(0, len(message), BLOCK_BYTES)}
-        return frozenset(request_id for request_id, search in self._searches.items() if search.matches(message, blocks))
+        blocks = self._ids_by_block.keys() & _blocks_of(message)
+        if not (blocks or self._short_ids):
+            return frozenset()
+        candidates = self._short_ids.union(*map(self._ids_by_block.__getitem__, blocks))
+        return frozenset(each for each in candidates if self._searches[each].matches(message))
+
+    def _forget(self, request_id: str) -> None:
+        self._short_ids.discard(request_id)
+        for block in self._searches.pop(request_id).blocks:
+            self._ids_by_block[block].remove(request_id)
+            if not self._ids_by_block[block]:
+                del self._ids_by_block[block]
 
 
 class _Search:
-    """The search for one ID. Comparing blocks first saves a dozen scans of each message that does not have it."""
+    """The search for one ID. A message that has it also has one of its `blocks`, unless it is too short for any."""
 
     def __init__(self, request_id: str) -> None:
         self._text = request_id.encode(errors="replace")
@@ -63,16 +79,20 @@ class _Search:
             self._encodings |= {uuid.bytes, self._text.upper(), digits, *_base64_fragments(digits)}
 
         # A block of the message can begin at any of the first bytes of an encoding.
-        self._blocks: set[bytes] = set()
-        for encoding in self._encodings:
-            self._blocks.update(encoding[start : start + BLOCK_BYTES] for start in range(BLOCK_BYTES))
+        self.blocks: set[int] = set()
+        if len(self._text) >= MIN_DISTINCTIVE_LENGTH:
+            pieces = (each[start : start + BLOCK_BYTES] for each in self._encodings for start in range(BLOCK_BYTES))
+            self.blocks.update(_blocks_of(b"".join(pieces)))
 
-    def matches(self, message: bytes, blocks: set[bytes]) -> bool:
-        if len(self._text) < MIN_DISTINCTIVE_LENGTH:
+    def matches(self, message: bytes) -> bool:
+        if not self.blocks:
             return self._text in message and _has_word(message, self._text)
-        if blocks.isdisjoint(self._blocks):
-            return False
-        return any(encoding in message for encoding in self._encodings)
+        return self._text in message or any(encoding in message for encoding in self._encodings)
+
+
+def _blocks_of(data: bytes) -> memoryview:
+    """Return the whole blocks as numbers, which needs no copy."""
+    return memoryview(data)[: len(data) - len(data) % BLOCK_BYTES].cast("Q")
 
 
 def _base64_fragments(text: bytes) -> set[bytes]:

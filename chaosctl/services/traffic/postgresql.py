@@ -220,11 +220,11 @@ def _outcome_of(request: Request, message_type: int, tag: bytes) -> AnswerKind:
 
 def _read_message(stream: ByteStream) -> Parsing[tuple[int, bytes]]:
     """Return the type and the body."""
-    header = yield from stream.read(MESSAGE_HEADER.size)
+    header = stream.read_nowait(MESSAGE_HEADER.size) or (yield from stream.read(MESSAGE_HEADER.size))
     if not header[:1].isalnum():
         raise ValueError("no kind of message")
     message_type, size = MESSAGE_HEADER.unpack(header)
-    body = yield from stream.read(size - SIZE_BYTES)
+    body = stream.read_nowait(size - SIZE_BYTES) or (yield from stream.read(size - SIZE_BYTES))
     return message_type, body
 
 

@@ -22,9 +22,10 @@ from chaosctl.support.text import shorten
 
 # A dialect is a pattern for what must be removed: comments and literals. It also matches quoted names, which are kept,
 # because a quote inside a name must not start a literal. Each alternative accepts text that was cut off.
+# The plain text around names is part of their match, because few long matches cost less than many short ones.
 POSTGRESQL = re.compile(
     r"""
-      (?P<name>"[^"]*")
+      (?P<name>(?:[^"'$/0-9eE-]+|"[^"]*"|[eE](?!')|\B[0-9]+)+)
     | --[^\n]*                                      # A line comment.
     | /\*.*?(?:\*/|\Z)                              # A block comment.
     | \b[0-9]+\b                                    # A number.
@@ -36,7 +37,7 @@ POSTGRESQL = re.compile(
 )
 MARIADB = re.compile(
     r"""
-      (?P<name>`[^`]*`)
+      (?P<name>(?:[^`"'\#/0-9-]+|`[^`]*`|\B[0-9]+)+)
     | (?:--(?=\s)|\#)[^\n]*                         # A line comment.
     | /\*.*?(?:\*/|\Z)                              # A block comment.
     | \b[0-9]+\b                                    # A number.

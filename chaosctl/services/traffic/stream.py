@@ -9,6 +9,7 @@ message lies in the chunk and which IDs of clients' requests it contains.
 """
 
 from collections.abc import Callable, Generator, Sized
+from functools import lru_cache
 from typing import Protocol, TypeAlias, TypeVar
 
 from chaosctl.services.traffic.ids import FollowedIds
@@ -22,6 +23,8 @@ Parsing: TypeAlias = Generator[None, None, T]
 
 MAX_KEPT_BYTES = 256 * 1024
 """Labels and IDs come from this much of a message. The rest is only counted."""
+
+MAX_CACHED_LABELS = 256
 
 MAX_TABLE_ENTRIES = 20_000
 """Bounds each table of a connection: unanswered requests, prepared statements, channels."""
@@ -59,6 +62,7 @@ class ByteStream:
         self._position = 0  # The next unread byte of the chunk.
         self._message_start = 0  # Where the current message begins in the chunk.
         self._message_head = bytearray()  # The part of the current message that came in earlier chunks.
+        self._masked = lru_cache(MAX_CACHED_LABELS)(_without_secrets)
         self._generator = parse(self)
 
     def feed(self, chunk: bytes) -> None:
@@ -69,7 +73,8 @@ class ByteStream:
         self._position = self._message_start = 0
         next(self._generator)
         # The rest of the chunk belongs to a message that has not ended. Keep it, to search it for IDs when it does.
-        append_bounded(self._message_head, chunk[self._message_start :])
+        if self._message_start < len(chunk):
+            append_bounded(self._message_head, chunk[self._message_start :])
 
     # What parsers call
 
@@ -83,6 +88,10 @@ class ByteStream:
         """Read `size` bytes, and return the first `MAX_KEPT_BYTES` of them."""
         if size < 0:
             raise ValueError("negative size")
+        while size and self._position == len(self._chunk):
+            yield
+        if (whole := self.read_nowait(size)) or not size:
+            return whole
         buffer = bytearray()
         while True:
             piece = self._take(size)
@@ -91,6 +100,14 @@ class ByteStream:
             if not size:
                 return bytes(buffer)
             yield
+
+    def read_nowait(self, size: int) -> bytes:
+        """Like `read` if all those bytes are there, and otherwise read nothing. It saves the cost of a generator."""
+        start = self._position
+        if not 0 <= size <= MAX_KEPT_BYTES or start + size > len(self._chunk):
+            return b""
+        self._position += size
+        return self._chunk[start : start + size]
 
     def read_line(self) -> Parsing[bytes]:
         """Read a line with its end, and return the first `MAX_KEPT_BYTES` of it."""
@@ -124,7 +141,7 @@ class ByteStream:
             frame = Frame(
                 start=self._message_start,
                 end=self._position,
-                label=mask_bytes(meaning.label.encode(), replacement=b"*").decode(),
+                label=self._masked(meaning.label),
                 is_answer=meaning.is_answer,
                 commits=meaning.commits,
                 idempotency_key=meaning.idempotency_key,
@@ -173,3 +190,7 @@ def check_table_size(table: Sized, entry_noun: str) -> None:
 def append_bounded(buffer: bytearray, piece: bytes) -> None:
     """Append as much as fits into `MAX_KEPT_BYTES`."""
     buffer += piece[: MAX_KEPT_BYTES - len(buffer)]
+
+
+def _without_secrets(label: str) -> str:
+    return mask_bytes(label.encode(), replacement=b"*").decode()
