@@ -216,8 +216,6 @@ class Delay(LinkFault):
     def _check_amount(self) -> Self:
         if self.amount is not None and self.latency is not None:
             raise ValueError("a delay has an `amount` or a `latency`, not both.")
-        if self.other_request is not None and self.race != "together":
-            raise ValueError('`with` needs race = "together".')
         if self.amount is None and self.latency is None and self.until is None and not self.race:
             raise ValueError('needs `amount`, such as "100ms". Or use `latency` or `until`.')
         if isinstance(self.until, str) and bool(self.race) != (self.until in ("lock-expiry", "poll")):

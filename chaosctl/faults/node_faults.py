@@ -13,6 +13,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator, model_validator
 
+from chaosctl.experiment.model import Race
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share, duration_text, parse_duration
 from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.fault import Fault
@@ -138,6 +139,10 @@ class Pause(NodeFault):
     kind: Literal["pause"] = "pause"
     until: Literal["takeover"] | None = None
     """In a trial: the replica that sends the message in `when` stays paused until another one takes over."""
+    race: Race | None = None
+    """With `until`: the new leader also gets a second request, as in a `delay`, before the old one goes on."""
+    other_request: str | None = Field(None, alias="with")
+    """For `race = "together"`: that request."""
     head_start: Duration = 0.0
     """The nodes are also isolated from the others, and resume this long before that ends. So an old leader meets its
     clients before it hears of the new leader."""

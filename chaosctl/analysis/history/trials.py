@@ -220,7 +220,13 @@ class KnownRequest(Record, kw_only=True):
             {each.dest for each in one.messages if each.commits and not each.is_answer} for one in (self, other)
         )
         is_hidden = bool(ours & theirs) and not (self.writes or other.writes)
-        return is_hidden or bool(self.writes & (other.reads | other.writes) or other.writes & self.reads)
+        return is_hidden or self._writes_data_of(other) or other._writes_data_of(self)
+
+    def _writes_data_of(self, other: "KnownRequest") -> bool:
+        """Two servers may each have a table of one name. But one that is only read may be a replica of the other."""
+        written = {(each.callee, name) for each in self.messages for name in each.writes}
+        theirs = {(each.callee, name) for each in other.messages for name in (*each.reads, *each.writes)}
+        return bool(written & theirs or self.writes & (other.reads - other.writes))
 
 
 class KnownService(Record, kw_only=True):
@@ -312,13 +318,15 @@ class InDoubt(Record, kw_only=True):
 
 
 class Absence(Record, kw_only=True):
-    """One replica was paused, cut off or down."""
+    """One replica was paused, isolated or down."""
 
     node: str
     length_s: float = 0.0
     """0 for a standby that acted as the leader after a single reset."""
     takeover_s: float | None = None
     """After what time another one acted in its place."""
+    lease_s: float = 0.0
+    """If none did: how long the lease had left when the replica failed, or 0 if the data does not show that."""
 
 
 class Trial(Record, kw_only=True):

@@ -117,7 +117,7 @@ _SHARED_CAUSES: dict[SymptomKind, str] = {
 def _stall(trial: Trial, symptom: Symptom) -> str:
     if symptom.kind == "race" and trial.expired_lock:
         return "expired lock"
-    return "stale leader" if symptom.kind == "doubled" and trial.has_stalled_leader else ""
+    return "stale leader" if symptom.kind in ("doubled", "race") and trial.has_stalled_leader else ""
 
 
 def _link(trial: Trial, warm_up: WarmUp) -> str:

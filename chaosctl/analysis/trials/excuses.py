@@ -94,17 +94,21 @@ class Excuses:
         """An attempt that fails has drawn a fencing token too. Columns that copy the token are then higher as well."""
         tokens = self._tokens()
         drawn, usually_drawn = (_numbers_drawn(tokens, rows) for rows in (self.trial.changes, self.usual))
+        may_have_drawn_none = any(answer.is_error or answer.is_refusal for answer in self.trial.answers)
 
         def is_token(found: Change, usual: Change, path: str) -> bool:
             new, usual_new = (each.cells.get(path, (None, None))[1] for each in (found, usual))
             is_copy = new in drawn and usual_new in usually_drawn and found.step_at(path) > usual.step_at(path)
-            return is_copy or (found.table, path) in tokens
+            is_lost_count = found.step_at(path) < usual.step_at(path) and not may_have_drawn_none
+            return is_copy or ((found.table, path) in tokens and not is_lost_count)
 
         for found, usual, paths in self._pairs(mismatch) if tokens else ():
             if paths and all(is_token(found, usual, path) for path in paths):
                 yield from (found, usual)
-        for found in mismatch.surplus if not self.usual else ():
-            if found.cells and all((found.table, path) in tokens for path in found.cells if path != "expires"):
+        replaced = set(map(kind_of, mismatch.missing))
+        for found in (row for row in mismatch.surplus if kind_of(row) not in replaced):
+            cells = {(found.table, path) for path in found.cells if path != "expires"}
+            if cells and cells <= tokens:
                 yield found
 
     def _second_mails(self, mismatch: Mismatch) -> Iterator[Change]:
@@ -181,7 +185,7 @@ class Excuses:
         return self.trial.has_broken_something and is_own_row and are_notes
 
     def _tokens(self) -> set[tuple[str, str]]:
-        locks = filter(None, (self.warm_up.request(name).lock for name in self.trial.requests))
+        locks = filter(None, (request.lock for request in self.warm_up.requests))
         return {token for lock in locks for token in lock.tokens}
 
     def _copies(self, mismatch: Mismatch) -> list[Change]:

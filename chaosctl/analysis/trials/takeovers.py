@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.history.trials import Absence, Trial, WarmUp
 
-_STATES = {"pause": "paused", "reset": "cut off", "crash": "down"}
+_STATES = {"pause": "paused", "reset": "isolated", "crash": "down"}
 
 
 def takeover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
@@ -19,7 +19,7 @@ def takeover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
             yield f"{name}: another replica took over {max(times):.1f} s after the active one was {state}."
         else:
             length_s = max(each.length_s for each in absences)
-            advice = _how_to_outlast(name, warm_up)
+            advice = _how_to_outlast(name, warm_up, max(each.lease_s for each in absences))
             yield f"{name}: no replica took over while the active one was {state} for {length_s:.0f} s. {advice}"
 
 
@@ -46,7 +46,7 @@ def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
         yield "This request came after it was back."
     if is_repeated and not trial.hits_active_replica:
         yield "Two replicas may lead at once. A replica may lead only while the store confirms its lease."
-    elif is_repeated and trial.has_stalled_leader:
+    elif (is_repeated or trial.race) and trial.has_stalled_leader:
         yield "Any lease can expire during a stall. The remedy is a fencing token or a conditional write."
 
 
@@ -54,9 +54,11 @@ def _state(trial: Trial) -> str:
     return _STATES.get(str(trial.fault.get("kind")), "away")
 
 
-def _how_to_outlast(name: str, warm_up: WarmUp) -> str:
+def _how_to_outlast(name: str, warm_up: WarmUp, lease_s: float) -> str:
     service = warm_up.services.get(name)
     if service is None or not service.may_have_leader:
         return "If its jobs have a longer lease, shorten that or raise `settle`."
     lease = f"A lease in {', '.join(service.leases)}" if service.leases else "Its lock"
+    if lease_s:
+        return f"{lease} had {lease_s:.0f} s left, and was not outlasted. Shorten it, or raise `recovery_timeout`."
     return f"{lease} was not outlasted. If it expires, shorten it or raise `recovery_timeout`."

@@ -228,6 +228,8 @@ def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     """Check `request`, which only a trial has (trial_file.py)."""
     holds = [key for key in ("race", "until") if isinstance(getattr(fault, key, None), str)]
+    if getattr(fault, "other_request", None) and getattr(fault, "race", None) != "together":
+        scope.diagnostics.add(path, '`with` needs race = "together".', at_key=True)
     if not scope.experiment.trials:
         for key in ("request", *holds):
             if getattr(fault, key, None):
@@ -250,9 +252,10 @@ def _check_failover(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     if not (fault.is_failover() and scope.experiment.trials):
         return
     system, when = scope.experiment.system, fault.when
-    if not (when and when.message and when.source and when.source == fault.target):
+    target = str(fault.target)
+    if not (when and when.message and (when.source == target or (fault.kind == "pause" and when.dest == target))):
         scope.diagnostics.add((*path, "until"), "needs a `target`, and in `when` a `message` that is `from` it.")
-    elif len(system.replicas().get(when.source, ())) < 2 or system.services[when.source].kind:
+    elif len(system.replicas().get(target, ())) < 2 or system.services[target].kind:
         scope.diagnostics.add((*path, "target"), "must be a program with `replicas`, so that one can take over.")
     for key in ("duration", "restart_after", "burst", "message"):
         if getattr(fault, key, None):

@@ -16,7 +16,7 @@ import msgspec
 import trio
 
 from chaosctl.analysis.history.trials import Cell, Change, Moment
-from chaosctl.analysis.trials.normal import bare_name
+from chaosctl.analysis.trials.normal import bare_name, is_among
 from chaosctl.analysis.trials.rows import CALL_LABEL, NEW_ROW, Flattener, Row, Trait
 from chaosctl.analysis.trials.views import LONG_STEP_S
 from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage
@@ -122,6 +122,15 @@ class ChangeWatcher:
                     if isinstance(cell, Moment) and cell != before.get(path):
                         times_s[name, path] = cell.at_s
         return times_s
+
+    def latest_time_s(self, names: Collection[str]) -> float:
+        """Return the latest time in these tables, or expiry of these keys, as of the last reading. 0 without any."""
+        flattener, times_s = self.flattener(), [0.0]
+        for service, server in self._servers.items():
+            for table, row in server.rows():
+                if is_among(self._key_name(row) if service in self._redises else table, names):
+                    times_s += [cell.at_s for cell in flattener.cells(row).values() if isinstance(cell, Moment)]
+        return max(times_s)
 
     def _name(self, service: str, table: str) -> str:
         return f"{service}/{table}" if len(self._servers.keys() - self._redises) > 1 else table
@@ -307,6 +316,10 @@ class _Server:
             if rows != old_rows:
                 self.parts_before.setdefault(place, old_rows)
                 self.parts[place] = rows
+
+    def rows(self) -> Iterator[tuple[str, Row]]:
+        for (table, _number), rows in self.parts.items():
+            yield from ((table, dict(zip(self.layouts[table].columns, row, strict=False))) for _key, row in rows)
 
     def changed_rows(self) -> Iterator[_ChangedRow]:
         """An update may move a row into another part."""

@@ -30,6 +30,7 @@ from chaosctl.experiment.services.default_plan import OUTAGE_S
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay
+from chaosctl.faults.node_faults import Pause
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
@@ -152,7 +153,7 @@ class Trials:
         return self._judge.judge(trial)
 
     def _needs_follow_up(self, trial: Trial) -> bool:
-        if not trial.is_failover or trial.is_follow_up or trial.missed:
+        if not trial.is_failover or trial.is_follow_up or trial.race or trial.missed:
             return False
         return all(symptom.is_question for symptom in self._judge.judge(trial).symptoms)
 
@@ -162,7 +163,7 @@ class Trials:
             await self._renew_programs()
         self._last_fault = None
         self.client.forget_messages()
-        race = fault.race if isinstance(fault, Delay) else None
+        race = fault.race if isinstance(fault, Delay | Pause) else None
         table = fault.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name"}, warnings=False)
         trial = Trial(name=fault.name or fault.kind, fault=table | {"kind": fault.kind}, requests=[], race=race)
         trial.absence, trial.is_follow_up = after, after is not None

@@ -5,11 +5,13 @@
 
 That is the stale leader of M. Kleppmann, "How to do distributed locking" (2016). The hold alone would not do, because
 another thread may go on renewing the lease. A standby fails before the request, and comes back during the hold.
+With `race`, the new leader also does the work of a second request, which the stale write may then overwrite.
 
 Two leaders do harm only if both read a job before one has finished it. So the driver then sends a *follow-up*: one more
 request, whose write is held for a round of polls.
 """
 
+import time
 from dataclasses import dataclass
 
 from chaosctl.analysis.history.trials import Absence, Trial
@@ -62,7 +64,7 @@ class Failover:
     async def during_hold(self, held: LabelledMessage) -> None:
         """Return when the other replicas have had their chance to do the same work."""
         if self._hits_active:
-            self._fail(held.source)
+            self._fail(held.source if held.source in self._nodes else held.dest)
             await self._wait_for_takeover(held)
         elif self.fault.kind != "reset":  # A program that starts may claim the lease, or all unfinished jobs.
             self.end()
@@ -153,3 +155,6 @@ class Failover:
             self.trial.absence.takeover_s = (sign_ns - held.time_ns) / NS_PER_S
         else:
             self.known_causes.add(cause)
+            left_s = self._sampler.watcher.latest_time_s(warm_up.services[self._service].leases) - time.time()
+            if left_s > 0:
+                self.trial.absence.lease_s = left_s + (self._clock.now_ns() - self._failed_ns) / NS_PER_S

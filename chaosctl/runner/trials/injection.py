@@ -63,11 +63,13 @@ class Injection:
         self._hold = Hold(trial, self.steps[0], self._sampler, self.since_ns, self.replies)
         self._planned.hold = self._hold.is_released.wait if trial.race or trial.until else None
         if trial.race:
-            await self._race()
+            await self._race(failover)
         elif failover:
             await self._send_into_failover(failover)
         else:
             await self._send_into_fault(self._requests[0])
+        if failover:
+            await failover.wait_for_return()
         if not self._has_begun:
             trial.missed = self._planned.why_not_started
 
@@ -169,7 +171,6 @@ class Injection:
                 await failover.during_hold(held)
             failover.end()
             self._release()
-        await failover.wait_for_return()
 
     def _release(self) -> None:
         self._hold.release()
@@ -191,28 +192,33 @@ class Injection:
 
     # A race.
 
-    async def _race(self) -> None:
+    async def _race(self, failover: Failover | None) -> None:
         """Hold a message of the first request while the second runs."""
         replies: dict[int, Reply] = {}
 
         async def send(position: int) -> None:
             request = self._requests[position]
-            replies[position] = await self._client.send(request, position, patience_s=self._hold.patience_s)
+            replica = failover.entry_for(self.steps[position].scenario.operation) if failover else position
+            replies[position] = await self._client.send(request, replica, patience_s=self._hold.patience_s)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(send, FIRST)
             await self._clock.wait_while(lambda: not self._has_begun and FIRST not in replies)
             await self._wait_for_trigger()
             await self._hold.outlast_lock()
+            held = self._hold.messages()[:1]
+            if failover and held:
+                await failover.during_hold(held[0])
             held_ns = self._clock.now_ns()
             if self._has_begun:
                 nursery.start_soon(send, SECOND)
                 await self._wait_for_second(replies, held_ns)
                 await self._hold.let_through(self.steps[SECOND], held_ns, lambda: SECOND in replies)
             during_hold = self._client.activity_since(held_ns)
-            held = self._hold.messages()[:1]
             has_overtaken = _has_overtaken(held, during_hold, is_answered=SECOND in replies)
             released_ns = self._clock.now_ns()
+            if failover:
+                failover.end()
             self._release()
         await self._clock.wait_while(self._schedule.is_busy)
         self.replies = [replies[position] for position in sorted(replies)]

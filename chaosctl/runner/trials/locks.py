@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import trio
 
-from chaosctl.analysis.history.trials import Change, KnownLock, KnownRequest, UsualMessage, WarmUp
+from chaosctl.analysis.history.trials import Cell, Change, KnownLock, KnownRequest, UsualMessage, WarmUp
 from chaosctl.analysis.trials.normal import is_among
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.trials.changes import FLEETING_S
@@ -67,7 +67,9 @@ async def find_lock(
         inside.pop()
     likeliest = [number for number in inside if writes[number].follows_read] or inside[::-1]
     lock.guarded = [writes[number].message for number in likeliest[:MAX_GUARDED_WRITES]]
-    lock.tokens = list(_tokens(lock, readings[likeliest[0]], end))
+    lock.tokens = sorted(
+        {token for number in likeliest[:MAX_GUARDED_WRITES] for token in _tokens(lock, readings[number], end)}
+    )
     return lock
 
 
@@ -152,12 +154,23 @@ def _filled_cells(table: str, reading: _Reading) -> set[str]:
 
 
 def _tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[tuple[str, str]]:
-    """Yield the counters that were drawn before the guarded write, and that this write can be checked against."""
-    for row in held.changes:
-        is_near = is_among(row.table, [lock.name, *lock.guarded[0].writes])
-        others = (each for each in end.changes if each.table != row.table)
-        copies = [new for each in others for _old, new in each.cells.values()]
-        is_record = (row.store, row.verb) == ("table", "new") and not is_among(row.table, [lock.name])
+    """Yield the counters that were drawn before a guarded write, and that this write can be checked against.
+
+    Another program may do the write. So the data tells which tables it changes, and not the traffic.
+    """
+    so_far = [(row.table, row.cells) for row in held.changes]
+    guarded = [row.table for row in end.changes if (row.table, row.cells) not in so_far]
+    rows = [
+        row for row in held.changes if (row.store, row.verb) != ("table", "new") or is_among(row.table, [lock.name])
+    ]
+    for row in rows:
+        is_near = row.table in guarded or is_among(row.table, [lock.name])
         for path, (_old, new) in row.cells.items():
-            if row.step_at(path) == 1 and not is_record and (is_near or new in copies):
+            if row.step_at(path) == 1 and (is_near or _copies(new, row, end.changes)):
                 yield row.table, path
+                yield from _copies(new, row, [each for each in rows if each.table in guarded])
+
+
+def _copies(number: Cell, counter: Change, rows: list[Change]) -> list[tuple[str, str]]:
+    others = (row for row in rows if row.table != counter.table)
+    return [(row.table, path) for row in others for path, (_old, new) in row.cells.items() if new == number]

@@ -20,14 +20,16 @@ from chaosctl.runner.workloads.clients import BACKOFF_NS
 
 def needs_probes(trial: Trial, judge: Judge) -> bool:
     """Return whether a trial may have left a program stuck, and has not shown the opposite."""
-    if trial.is_failover:  # Its follow-up is a probe.
+    if trial.is_failover and not trial.race:  # Its follow-up is a probe.
         return bool(judge.judge(trial).symptom)
     if not trial.has_broken_something:
         return any(answer.is_error for answer in trial.answers)
     services = judge.warm_up.services
     apis = [service for service in services.values() if service.role == "api"]
-    has_retry_worked = len(trial.answers) > 1 and not judge.has_failed(trial.requests[0], trial.answers[-1])
-    is_alone = sum(api.replicas for api in apis) == 1
+    is_retried = len(trial.answers) > 1 and not trial.race
+    has_retry_worked = is_retried and not judge.has_failed(trial.requests[0], trial.answers[-1])
+    # With several programs, only the finished work shows that the retry has reached them all.
+    is_alone = all(api.replicas == 1 for api in apis) and (len(apis) == 1 or _is_all_done(trial, judge))
     hits_worker = any(judge.warm_up.role_of(name) == "worker" for name in _services_hit(trial))
     return not (has_retry_worked and is_alone) or hits_worker or _crashes_server(trial, judge)
 
@@ -113,6 +115,10 @@ class Probes:
             reply = await playback.pass_on(request, step, replica, work_timeout_ns=work_timeout_ns)
         if self._sampler.judge.has_failed(step.name, self._sampler.answer_of(reply)):
             raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)
+
+
+def _is_all_done(trial: Trial, judge: Judge) -> bool:
+    return not (any(answer.is_refusal for answer in trial.answers[-1:]) or judge.judge(trial).symptom)
 
 
 def _services_hit(trial: Trial) -> set[str]:

@@ -14,7 +14,8 @@ The faults test *programs*, the services that run the user's code, and not datab
                         race        held before a write or lock that may rely on an earlier read
     each kind of call   hold        until its caller gives up, its lock expires, or a later row is polled (`holds.py`)
     for replicas        failover    the active one is paused at each step of its work in the background. Once, it is
-                                    cut off and crashed. All three happen to a standby too.
+                                    isolated and crashed. All three happen to a standby too. A leader is paused
+                                    again at each step, until its successor has served a second request.
     once                for each link a reset and a burst of them, for each service a crash, and for each stub an answer
                         that never comes. Where a worker waits for jobs, a half-open connection and an outage.
 
@@ -24,7 +25,7 @@ A search may be cut short. So the requests take turns, and so do the kinds of tr
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
-from itertools import islice, zip_longest
+from itertools import islice, takewhile, zip_longest
 from typing import Any, NamedTuple, TypeVar
 
 from chaosctl.analysis.history.files.exploration import PlannedTrial
@@ -61,7 +62,7 @@ def default_plan(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[Plan
         # A scenario may send the same request in several steps. Only its neighbours differ then.
         is_new = planner.identity not in known
         known.add(planner.identity)
-        trials = [*planner.faults(), *planner.races_with_itself()] if is_new else []
+        trials = [*planner.faults_beside(planners), *planner.races_with_itself()] if is_new else []
         # The distance counts too: of several buyers, only the one just before the first refusal takes the last item.
         for distance, other in enumerate(planner.neighbours()):
             if (planner.identity, other.identity, distance) not in known:
@@ -98,7 +99,10 @@ class _Planner:
         self.messages = [message for message in request.messages if self._program_of(message)]
         self.identity = route_of(request.name), request.status, frozenset(map(str, self.messages))
         self._firsts = [message for message in self.messages if message.nth == 1]
-        self.deliveries = [message for message in self._firsts if message.is_delivery]
+        # A request may read with the statement of a poll. That answer hands no work on.
+        self.deliveries = [
+            each for each in self._firsts if each.is_delivery and (request.is_async or not each.is_answer)
+        ]
         self._commits = [each for each in self._firsts if _is_commit(each)]
         self._commit_answers = [message for message in self._firsts if message.commits and message.is_answer]
         self.stub_calls = [each for each in self._firsts if warm_up.role_of(each.dest) == "stub" and not each.is_answer]
@@ -112,6 +116,18 @@ class _Planner:
         yield from (self.trial("status", call, "503") for call in self.stub_calls if call.is_refusable)
         if self.request.is_async:
             yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
+
+    def faults_beside(self, planners: list["_Planner"]) -> list[PlannedTrial]:
+        """Leave out the faults that a success of the same route gets too, before this request is refused."""
+        faults = list(self.faults())
+        for other in planners if self.request.status.startswith("4") else ():
+            if other.identity[0] == self.identity[0] and other.request.status.startswith("2"):
+                pairs = takewhile(lambda pair: pair[0] == pair[1], zip(self.messages, other.messages, strict=False))
+                start = [self.trial("", message).fault["when"] for message, _ in pairs]
+                renamed = (each.fault | {"request": self.request.name} for each in other.faults())
+                tried = [fault for fault in renamed if fault["when"] in start]
+                return [trial for trial in faults if trial.fault not in tried]
+        return faults
 
     def everything(self, max_occurrences: int) -> Iterator[PlannedTrial]:
         """Yield the trials of `--thorough`: all that may differ. A message is tried at its first few occurrences."""
@@ -207,6 +223,29 @@ class _Planner:
         trial.fault |= {"standby": True} if standby else {}
         trial.covers = f"failover of {message.source}" if kind == "pause" and not standby else ""
         return trial
+
+    def overtaken_leader(self, step: UsualMessage) -> PlannedTrial:
+        """Return a pause during which the next leader writes newer data, at best for a later request."""
+        program = step.source
+        rival = next((each for each in self.neighbours() if each.steps_in_background(program)), None)
+        if rival:
+            keys, action = {"race": "together", "with": rival.request.name}, f"race with {rival.request.name}"
+        else:
+            race = "two-users" if self.request.is_idempotent or self.request.has_outcomes else "twice"
+            keys, action = {"race": race}, f"race ({race})"
+        action += f", pause of the active {program}"
+        trial = self.trial("pause", self._before_transaction(step), action, target=program, until=TAKEOVER, **keys)
+        trial.covers = ""
+        return trial
+
+    def _before_transaction(self, step: UsualMessage) -> UsualMessage:
+        """Return where a step's transaction is not open yet, unless it reads first. A server may end an idle one."""
+        earlier = [each for each in self.messages[: self.messages.index(step)] if self._program_of(each) == step.source]
+        inside = [each for each in earlier if each.exchange == step.exchange]
+        if step.commits or any(each.reads or each.is_delivery for each in inside):
+            return step
+        # If polls send a BEGIN too, no fault can wait for this one.
+        return next(iter(inside or [each for each in earlier[-1:] if each.dest == step.source]), step)
 
     # Races.
 
@@ -397,10 +436,21 @@ def _failovers(warm_up: WarmUp, planners: list[_Planner]) -> Iterator[PlannedTri
             for step in planner.steps_in_background(name)[:MAX_PAUSES]:
                 places.setdefault(str(step), (planner, step))
         yield from (planner.failover("pause", step) for planner, step in places.values())
+        if service.may_have_leader:
+            yield from _overtaken_leaders(name, planners)
         for planner, step in islice(places.values(), 1):
             yield from (planner.failover(kind, step) for kind in ("reset", "crash"))
             if service.may_have_leader:
                 yield from (planner.failover(kind, step, standby=True) for kind in FAILOVERS)
+
+
+def _overtaken_leaders(program: str, planners: list[_Planner]) -> list[PlannedTrial]:
+    """Return one for each kind of step. The last request that has it most likely changes old rows."""
+    by_step: defaultdict[str, list[PlannedTrial]] = defaultdict(list)
+    for planner in reversed(planners):
+        for step in planner.steps_in_background(program)[:MAX_PAUSES]:
+            by_step[str(step)].append(planner.overtaken_leader(step))
+    return [max(trials, key=lambda each: "with" in each.fault) for trials in by_step.values()]
 
 
 def _once_per_link(warm_up: WarmUp, planners: list[_Planner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:

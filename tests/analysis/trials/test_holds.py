@@ -32,6 +32,7 @@ RACES = {
     "the new holder is refused": (BANK.race(deposits(1, 2), OK, STALE, **EXPIRED), "refused: answers"),
     "only the release fails": (BANK.race(deposits(1, 2), ERROR, OK, has_stale_write=True, **EXPIRED), "race: accounts"),
     "a counter that is no token": (bank().race(deposits(2, 3), **EXPIRED), "race: accounts, fence"),
+    "a count that only looks like a token": (BANK.race(deposits(2, 1), **EXPIRED), "race: accounts, fence"),
     "a retry draws another token": (BANK.fault(deposits(1, 2), ERROR, OK), "remark"),
     "a doubled count beside the token": (BANK.fault(deposits(2, 1)), "doubled: accounts"),
 }

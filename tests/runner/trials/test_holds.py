@@ -83,6 +83,17 @@ def test_a_write_after_its_lock_has_expired_is_found_and_a_fencing_token_passes(
     run_trial("fixed", LATE_WRITE | {"when": LATE_WRITE["when"] | {"nth": 2}}, ExitCode.PASSED)
 
 
+def test_a_fencing_token_that_another_program_keeps_passes():
+    copy_example("lock")
+    shutil.copy(Path(__file__).with_name("planted_storage.py"), ".")
+    program = '{ start = ["python3", "planted_storage.py", "{port:8080}"%s], ready = "http://{listen:8080}/"%s }'
+    api, storage = program % (', "http://{storage:8080}"', ", entry = true"), program % ("", "")
+    fault = LATE_WRITE | hold("POST /deposit", "api", "storage", "POST /write")
+    settings = f"system.services.api={api}", f"system.services.storage={storage}"
+    assert "accounts.balance" in run_trial("expired-lock", fault, ExitCode.REGRESSED, *settings)
+    run_trial("fixed", fault, ExitCode.PASSED, *settings)
+
+
 def plant_lock(kind):
     copy_example("lock")
     shutil.copy(Path(__file__).with_name("planted_locks.py"), "bank.py")

@@ -150,9 +150,23 @@ def test_active_replica_is_paused_before_each_step_and_never_with_the_locks_of_a
     [({"replicas": 1}, []), ({}, [False]), ({"has_standby": True}, [False, True]), ({"leases": ["a"]}, [False, True])],
 )
 def test_each_role_of_a_replica_is_paused_cut_off_and_crashed(fields, roles):
-    faults = [trial.fault for trial in failovers(background(ACK), "worker", **fields)]
+    faults = [trial.fault for trial in failovers(background(ACK), "worker", **fields) if "race" not in trial.fault]
     expected = [(is_standby, kind) for is_standby in roles for kind in ("crash", "pause", "reset")]
     assert sorted(("standby" in fault, fault["kind"]) for fault in faults) == expected
+
+
+BEGIN = ask("BEGIN", "worker", exchange=-1)
+STALLS = {
+    "its BEGIN": (BEGIN, "BEGIN"),
+    "polls have a BEGIN too": ([], "answer to SELECT jobs"),
+    "it reads inside": (BEGIN + sql("SELECT sums", "worker", exchange=-1), "UPDATE sums"),
+}
+
+
+@pytest.mark.parametrize(("start", "label"), STALLS.values(), ids=STALLS)
+def test_leader_is_overtaken_after_its_last_read_and_at_best_outside_a_transaction(start, label):
+    known = background(sql("SELECT jobs", "worker"), start, sql("UPDATE sums", "worker", exchange=-1))
+    assert places(failovers(known, "worker", leases=["a"]), "race (twice), pause of the active worker") == [label]
 
 
 def test_replicas_of_an_api_fail_over_only_in_their_work_after_the_answer():
@@ -290,6 +304,19 @@ def test_same_request_in_a_later_step_gets_no_trials_unless_it_does_something_el
     assert tested(again) == {"pay"}
     again.messages += charge()
     assert tested(again) == {"pay", "pay #2"}
+
+
+def test_refused_request_gets_faults_only_from_where_it_differs_from_a_success():
+    start = sql("INSERT orders")
+    done, refused = request(start, charge(), status="201"), request(start, sql("UPDATE orders"), status="409")
+    refused.name, refused.messages[0] = "pay #2", done.messages[0]
+    plan = [trial for trial in plan_of(done, refused) if trial.fault["request"] == "pay #2"]
+    assert places(plan, "reset") == ["answer to UPDATE orders", "UPDATE orders"]
+
+
+@pytest.mark.parametrize(("label", "is_shared"), [("UPDATE stock", False), ("SELECT stock", True)])
+def test_table_on_another_server_is_shared_only_if_it_may_be_a_replica(label, is_shared):
+    assert request(SELL).shares_data_with(request(sql(label, dest="other"))) == is_shared
 
 
 def test_search_that_is_cut_short_has_tried_each_request_and_each_kind():
