@@ -6,6 +6,7 @@ on which all samples agree. If their numbers of rows differ, the table is *unste
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -13,6 +14,9 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.trials import Cell, Change, Store
 from chaosctl.analysis.trials.rows import ENTRIES
 from chaosctl.analysis.trials.views import PRESENCE, Pair, View, short_step_s, views_for
+
+MAX_CACHED_ROWS = 512
+"""One verdict looks at each row dozens of times."""
 
 Kind = tuple[Store, str, str]
 """The store, the table and the verb of a change."""
@@ -63,6 +67,7 @@ class Comparison:
         """With the number of rows in each sample."""
         self.views = {place: self._best_view(*place) for place in self._places()}
         """By kind and path. None for a path that only some samples change."""
+        self._cached_view = lru_cache(MAX_CACHED_ROWS)(self._view)
 
     # Learning.
 
@@ -111,8 +116,10 @@ class Comparison:
 
     def seen(self, change: Change) -> dict[str, object]:
         """Return the cells of a change as they are compared."""
-        kind = kind_of(change)
-        cells = {self._known_path(kind, path): pair for path, pair in change.cells.items()}
+        return self._cached_view(kind_of(change), tuple(change.cells.items())).copy()
+
+    def _view(self, kind: Kind, pairs: tuple[tuple[str, Pair], ...]) -> dict[str, object]:
+        cells = {self._known_path(kind, path): pair for path, pair in pairs}
         views = {path: self.views.get((kind, path), PRESENCE) for path in cells}
         return {path: view.see(*cells[path]) for path, view in views.items() if view}
 

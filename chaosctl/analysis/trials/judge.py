@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
+from msgspec import to_builtins
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.effects import all_final_traces
@@ -45,8 +46,10 @@ class Judgement(NamedTuple):
 class Judge(Normal):
     """Judges the trials of one run by what is normal there."""
 
+    _last: tuple[object, Case] | None = None
+
     def judge(self, trial: Trial) -> Judgement:
-        case = Case(trial, self)
+        case = self._case(trial)
         symptoms = [symptom_of(anomaly, case) for anomaly in find_anomalies(case)]
         if trial.outage or trial.hung_s:  # The work of a program that is stuck is late, of course.
             symptoms = [each for each in symptoms if not (each.may_heal and (each.doubt or trial.hung_s))]
@@ -55,15 +58,15 @@ class Judge(Normal):
 
     def is_unfinished(self, trial: Trial) -> bool:
         """Return whether a row is in a state such as "trying", which recovery may still end."""
-        case = Case(trial, self)
+        case = self._case(trial)
         return any(case.unfinished(row) for fit in case.fits[:1] for row in fit.wrong.surplus)
 
     def new_words(self, trial: Trial) -> list[tuple[str, str]]:
         """Return the tables and the words of an abort that may not be over: "cancelling" looks like "cancelled"."""
-        return sorted(word for fit in Case(trial, self).fits[:1] if fit.abort for word in fit.abort.new_words)
+        return sorted(word for fit in self._case(trial).fits[:1] if fit.abort for word in fit.abort.new_words)
 
     def has_given_up(self, trial: Trial) -> bool:
-        return any(fit.abort for fit in Case(trial, self).fits[:1])
+        return any(fit.abort for fit in self._case(trial).fits[:1])
 
     def is_usual(self, sample: Sample) -> bool:
         """Return whether a new sample is like those so far, so that it would teach nothing."""
@@ -81,6 +84,13 @@ class Judge(Normal):
             tables |= {row.table for row in rows if row.table in symptom.subjects and is_among(row.table, polled)}
             tables |= self._ahead_of_cursors(request.name, rows)
         return sorted(tables)
+
+    def _case(self, trial: Trial) -> Case:
+        """Return the last case again if none of its data has changed. The runner asks many times while it waits."""
+        data = to_builtins((trial, self.warm_up, self.restarts)), len(self.samples), len(self.trials)
+        if not (self._last and self._last[1].trial is trial and self._last[0] == data):
+            self._last = data, Case(trial, self)
+        return self._last[1]
 
     def _ahead_of_cursors(self, request: str, rows: list[Change]) -> set[str]:
         """Return the polled tables with a new row whose key a reader usually notes, and has not noted yet."""
