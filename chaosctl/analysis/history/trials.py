@@ -347,6 +347,8 @@ class Trial(Record, kw_only=True):
     answers: list[Answer] = []
     """Of each request that was sent, the retries included."""
     changes: list[Change] = []
+    changes_before_retry: list[Change] | None = None
+    """Those of the first attempt. None without a retry, or if they could not be read or were not yet decided."""
     traces: list[TracedId] = []
     sample_count: int = 0
     """How many samples there were when it began."""

@@ -12,11 +12,12 @@ violations of it in 12 shops.
     checking    endings.py        the ways in which a trial may end, and the closest of them
                 undone.py         the endings in which a transaction gives up
                 aborts.py         what such a transaction may leave
+                attempts.py       what a failed attempt has left, before and after the client's retry
                 excuses.py        the differences that are right, and those that only the user can judge
                 traits.py         which row a change has hit, the order in an array, and times within texts
                 checks.py         one check for each property. It returns an *anomaly*.
     wording     differences.py    a mismatch as a table
-                symptoms.py       an anomaly in sentences: its *symptom*
+                symptoms.py       an anomaly in sentences, the *harm* first: its *symptom*
                 takeovers.py      what happened while a replica was away
     deciding    judge.py          the verdict on one trial
                 causes.py         groups the trials that went wrong

@@ -1,17 +1,21 @@
 """Groups the trials that went wrong, the *suspects*, by their likely cause, so that one bug is one finding.
 
+In doubt it keeps them apart: a second finding costs a repetition, but a bug that hides in another's is never read.
+
 A cause has a name, and after a colon the tables, stubs or effects that are wrong. A key of `[expect.accept]` is
 narrower: it covers one kind of symptom for one request, or one link on which a program is stuck.
 
     cause                                      key
     POST /pay, race: revenue                   the same: whichever race, held wherever
     missing: receipts                          POST /pay, lost: receipts
+    POST /pay, half done: receipts             the same: the request is not atomic, wherever it breaks
     lost in a crash of broker: receipts        POST /pay, lost in a crash of broker: receipts
     stuck after reset between worker and db    the same
 """
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from itertools import count
 from typing import Any, get_args
 
 import msgspec
@@ -19,7 +23,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import Trial, WarmUp, route_of
 from chaosctl.analysis.trials.judge import Judgement
-from chaosctl.analysis.trials.symptoms import Symptom, SymptomKind
+from chaosctl.analysis.trials.symptoms import Harm, Symptom, SymptomKind
 from chaosctl.experiment.validation.effects import MISSING_REASON
 from chaosctl.experiment.values import toml_text
 
@@ -29,6 +33,10 @@ class Cause(msgspec.Struct, frozen=True):
 
     name: str
     subjects: frozenset[str] = frozenset()
+    places: frozenset[tuple[str, bool]] = frozenset()
+    """The columns or kinds of rows that are wrong, each with whether there is too little of it."""
+    worker: str = ""
+    """The program in the background that has lost the work. Another bug may lose it on its way there."""
 
     def __str__(self) -> str:
         return f"{self.name}: {', '.join(sorted(self.subjects))}" if self.subjects else self.name
@@ -95,7 +103,7 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
         request=request,
         fault=trial.fault,
         symptom=symptom,
-        cause=cause,
+        cause=_narrowed(cause, trial, symptom, warm_up),
         key=key,
         is_cut_short=trial.is_cut_short,
     )
@@ -103,7 +111,6 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
 
 _SHARED_CAUSES: dict[SymptomKind, str] = {
     "lost": "missing",
-    "half done": "missing",
     "hangs": "no timeout",
     "touches others": "touches others",
     "extra": "extra",
@@ -114,6 +121,21 @@ _SHARED_CAUSES: dict[SymptomKind, str] = {
 """These often come from code that requests share, such as a feed or a log. So their cause names no request."""
 
 
+def _narrowed(cause: Cause, trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Cause:
+    if not (symptom.harm and cause.subjects):
+        return cause
+    called = {callee for _caller, callee in warm_up.links}
+    workers = [name for name in _ends(trial) if warm_up.role_of(name) == "worker" and name not in called]
+    # Work is doubled where a repeat is not recognised, whichever program has repeated it.
+    worker = workers[0] if workers and symptom.kind == "lost" else ""
+    places = frozenset((line.name, line.trend == "less") for line in symptom.differences)
+    return replace(cause, places=places, worker=worker)
+
+
+def _ends(trial: Trial) -> list[str]:
+    return [str((trial.fault.get("when") or trial.fault).get(end, "")) for end in ("from", "to")]
+
+
 def _stall(trial: Trial, symptom: Symptom) -> str:
     if symptom.kind == "race" and trial.expired_lock:
         return "expired lock"
@@ -121,8 +143,7 @@ def _stall(trial: Trial, symptom: Symptom) -> str:
 
 
 def _link(trial: Trial, warm_up: WarmUp) -> str:
-    ends = [str((trial.fault.get("when") or trial.fault).get(end, "")) for end in ("from", "to")]
-    ends.sort(key=lambda service: (warm_up.role_of(service) in ("server", "stub"), service))
+    ends = sorted(_ends(trial), key=lambda service: (warm_up.role_of(service) in ("server", "stub"), service))
     return " between {} and {}".format(*ends) if all(ends) else ""
 
 
@@ -140,30 +161,49 @@ def accept_line(key: str) -> str:
 
 
 def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
-    """Return the suspects by cause. The worst group comes first, and in each group the worst suspect.
-
-    Causes of one name are joined if their subjects overlap, unless one of them shows in several requests: that is a bug
-    in code of its own.
-    """
+    """Return the suspects by cause. The worst group comes first, and in each group the worst suspect."""
     by_cause: defaultdict[Cause, list[Suspect]] = defaultdict(list)
     for suspect in _blame_resets_first(list(suspects)):
         by_cause[suspect.cause].append(suspect)
 
+    # The widest damage comes first, so that the order of the trials makes no difference.
+    joined: list[list[Suspect]] = []
+    for members in sorted(by_cause.values(), key=lambda each: (-len(each[0].cause.subjects), min(map(rank, each)))):
+        if group := next((group for group in joined if _are_one_bug(group, members)), None):
+            group += members
+        else:
+            joined.append(members)
+
     groups: dict[Cause, list[Suspect]] = {}
-    for cause, suspects_of_cause in by_cause.items():
-        joined, members = cause, suspects_of_cause
-        for other in list(groups):
-            is_one_request = len({suspect.request for suspect in members + groups[other]}) == 1
-            if other.name == cause.name and other.subjects & joined.subjects and is_one_request:
-                joined, members = Cause(cause.name, joined.subjects | other.subjects), groups.pop(other) + members
-        groups[joined] = sorted(groups.get(joined, []) + members, key=rank)
-    return dict(sorted(groups.items(), key=lambda item: rank(item[1][0])))
+    for group in sorted(joined, key=lambda each: min(map(rank, each))):
+        subjects = frozenset().union(*(suspect.cause.subjects for suspect in group))
+        name = group[0].cause.name
+        causes = (Cause(f"{name} ({number})" if number > 1 else name, subjects) for number in count(1))
+        groups[next(cause for cause in causes if cause not in groups)] = sorted(group, key=rank)
+    return groups
+
+
+def _are_one_bug(group: list[Suspect], others: list[Suspect]) -> bool:
+    """Return whether the others, which have one cause, show a part of the damage of each in the group.
+
+    A cause that shows in several requests stays alone: that is a bug in code of its own.
+    """
+    first, cause = group[0].cause, others[0].cause
+    if (first.name, first.worker) != (cause.name, cause.worker) or len({each.request for each in group + others}) > 1:
+        return False
+    if others[0].symptom.kind == "half done":
+        return True
+    return all(
+        cause.subjects <= wider.subjects and (cause.places & wider.places or not (cause.places and wider.places))
+        for wider in {each.cause for each in group}
+    )
 
 
 def rank(suspect: Suspect) -> tuple[object, ...]:
-    """Sort proven before doubtful, then by the worse kind, then by more subjects. The name makes the order stable."""
+    """Sort proven before doubtful, then by the harm, then by more subjects. The name makes the order stable."""
     symptom = suspect.symptom
-    severity = get_args(SymptomKind).index(symptom.kind)
+    kinds = "half done" if symptom.harm is Harm.NOT_ATOMIC else symptom.kind, symptom.kind
+    severity = tuple(map(get_args(SymptomKind).index, kinds))
     return bool(symptom.doubt), severity, -len(symptom.subjects), suspect.fault.get("kind") == "half-open", suspect.name
 
 

@@ -233,11 +233,10 @@ def does_what_it_claims(case: Case) -> Anomaly | None:
     if case.trial.race or case.found or not case.fits or case.fits[0].ending is not Ending.NOTHING:
         return None
     name, last = case.request.name, case.trial.answers[-1]
-    is_success = last.status != case.request.status and last.status[0] == case.request.status[:1] == "2"
     # With the status of the first, as in GraphQL, that answer looks like any other error.
     seconds = [each.answers[1] for each in case.normal.samples_of([name, name], "twice")]
     is_done = len(case.trial.answers) > 1 and last.status != case.request.status and is_like(last, seconds)
-    return Anomaly("claims work", ["answers"]) if is_success or is_done else None
+    return Anomaly("claims work", ["answers"]) if case.ends_with_other_success or is_done else None
 
 
 def undoes_what_it_refuses(case: Case) -> Anomaly | None:

@@ -2,18 +2,23 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import get_args
+from typing import Literal, get_args
 from zlib import crc32
 
 import msgspec
 
 from chaosctl.analysis.history.trials import TIME, Change, Moment, Store
-from chaosctl.analysis.trials.comparison import Comparison, Kind, Mismatch, by_kind, kind_of
+from chaosctl.analysis.trials.comparison import Comparison, Mismatch, by_kind, kind_of
+from chaosctl.analysis.trials.endings import Case
 from chaosctl.analysis.trials.rows import CALL_LABEL, DIGEST_MARK, ENTRIES, ROW_REFERENCE, TOLERANCE_S, WORD
 from chaosctl.analysis.trials.views import Step, step_s
 from chaosctl.support.text import plural, shorten
 
 MAX_SHOWN_CHARS = 70
+MAX_NAMES = 3
+
+Trend = Literal["less", "more", "other"]
+"""Whether a trial has less of the usual work than a sample, more of it, or something else."""
 
 
 class Difference(msgspec.Struct, frozen=True):
@@ -26,23 +31,29 @@ class Difference(msgspec.Struct, frozen=True):
     usual: str
     sentence: str
     """With `{}` for the words that introduce the sample."""
+    trend: Trend = "other"
 
 
-def differences_of(mismatch: Mismatch, usual: Sequence[Change], comparison: Comparison) -> list[Difference]:
+def differences_of(mismatch: Mismatch, usual: Sequence[Change], case: Case) -> list[Difference]:
     """Return the lines, the most telling first. `usual` are all changes of the sample."""
+    comparison = case.comparison
     surplus, missing, totals = by_kind(mismatch.surplus), by_kind(mismatch.missing), by_kind(usual)
-
-    def rank(kind: Kind) -> tuple[int, bool, Kind]:
-        return get_args(Store).index(kind[0]), len(surplus[kind]) == len(missing[kind]), kind
-
-    lines: list[Difference] = []
-    for kind in sorted(surplus.keys() | missing.keys(), key=rank):
+    tables = case.in_order(change.table for change in mismatch.changes)
+    ranked = []
+    for kind in sorted(surplus.keys() | missing.keys()):
         rows = Mismatch(surplus[kind], missing[kind])
-        if len(rows.surplus) == len(rows.missing):
-            lines += _different_cells(rows, comparison)
-        else:
-            lines.append(_different_count(rows, comparison.compared(totals[kind]) or rows.missing, comparison))
-    return lines
+        for line in _lines(rows, comparison.compared(totals[kind]) or rows.missing, comparison):
+            is_value = len(rows.surplus) == len(rows.missing) and line.trend == "other"
+            ranked.append(((get_args(Store).index(kind[0]), is_value, tables.index(line.table)), line))
+    return [line for _rank, line in sorted(ranked, key=lambda pair: pair[0])]
+
+
+def _lines(rows: Mismatch, usual: list[Change], comparison: Comparison) -> list[Difference]:
+    if len(rows.surplus) == len(rows.missing):
+        return list(_different_cells(rows, comparison))
+    is_one_update_missing = not rows.surplus and len(usual) == 1 and usual[0].verb == "changed"
+    lines = list(_unchanged_cells(usual[0], comparison)) if is_one_update_missing else []
+    return lines or [_different_count(rows, usual, comparison)]
 
 
 def difference_at(path: str, rows: Mismatch, comparison: Comparison) -> Difference:
@@ -55,7 +66,23 @@ def difference_at(path: str, rows: Mismatch, comparison: Comparison) -> Differen
         sentence = f"{_moves(ours, 'rose', 'fell')}. {{}}, it {_moves(theirs, 'rises', 'falls')}."
     else:
         sentence = f"is {_escaped(found)}. {{}}, it is {_escaped(usual)}."
-    return Difference(table, name, found, usual, f"{_escaped(name)} {sentence}")
+    return Difference(table, name, found, usual, f"{_escaped(name)} {sentence}", _trend_at(path, rows, comparison))
+
+
+def _trend_at(path: str, rows: Mismatch, comparison: Comparison) -> Trend:
+    """Only a number or a time that usually moves by a fixed step can move too little or too far."""
+    ours, theirs = (sorted(_fixed_step(change, path, comparison) for change in side) for side in rows)
+    shares = [found / usual if usual else -1 for found, usual in zip(ours, theirs, strict=False) if found != usual]
+    if shares and all(0 <= share < 1 for share in shares):
+        return "less"
+    return "more" if shares and all(share > 1 for share in shares) else "other"
+
+
+def _fixed_step(change: Change, path: str, comparison: Comparison) -> float:
+    seen = comparison.seen(change).get(path)
+    if isinstance(seen, Step):
+        return seen.size
+    return (step_s(*change.cells[path]) or 0) if path in change.cells and type(seen) in (int, float) else 0
 
 
 def _seen_at(path: str, rows: Mismatch, comparison: Comparison) -> list[list[object]]:
@@ -70,8 +97,22 @@ def _different_cells(rows: Mismatch, comparison: Comparison) -> Iterator[Differe
     paths = sorted({path for change in rows.changes for path in comparison.seen(change)})
     different = list(filter(differs, paths))
     readable = [path for path in different if not path.endswith(ENTRIES)]
-    for path in readable or different or paths[:1]:  # The right values may be in the wrong rows.
+    for path in readable or different:
         yield difference_at(path, rows, comparison)
+    if not different:
+        table = rows.surplus[0].table
+        found, usual = (_short(_shared_cells(side[:1], comparison)) for side in rows)
+        sentence = f"{_escaped(table)} has the usual values in the wrong rows."
+        yield Difference(table, f"{table}, one of the rows", found, usual, sentence)
+
+
+def _unchanged_cells(update: Change, comparison: Comparison) -> Iterator[Difference]:
+    for path in _telling_paths(update, comparison):
+        name, usual = f"{update.table}.{path}", _short(cell_text(update, path))
+        step = comparison.seen(update).get(path)
+        does = _moves([step], "rises", "falls") if isinstance(step, Step) else f"is {_escaped(usual)}"
+        sentence = f"{_escaped(name)} did not change. {{}}, it {does}."
+        yield Difference(update.table, name, "unchanged", usual, sentence, "less")
 
 
 def _different_count(rows: Mismatch, usual: list[Change], comparison: Comparison) -> Difference:
@@ -84,22 +125,34 @@ def _different_count(rows: Mismatch, usual: list[Change], comparison: Comparison
         times = [{0: "never", 1: "once", 2: "twice"}.get(number, f"{number} times") for number in counts]
         sentence = f'"{_escaped(example.table)}" happened {times[0]}. {{}}, it happens {times[1]}.'
 
-    found = _count_text(counts[0], rows.surplus or comparison.without(usual, rows.missing), comparison)
-    expected = _count_text(counts[1], rows.missing or usual, comparison)
+    found, expected = (_count_text(count, odd, comparison) for count, odd in zip(counts, rows, strict=True))
     verb = "" if example.store in ("call", "mail") else f"{example.verb} "
-    return Difference(example.table, f"{example.table}, {verb}{noun}s", found, expected, sentence)
+    trend: Trend = "less" if counts[0] < counts[1] else "more" if usual and not rows.missing else "other"
+    return Difference(example.table, f"{example.table}, {verb}{noun}s", found, expected, sentence, trend)
 
 
-def _count_text(count: int, examples: list[Change], comparison: Comparison) -> str:
-    """Return a number of rows, with the cells of one that tell a reader something."""
+def _count_text(count: int, odd: list[Change], comparison: Comparison) -> str:
+    """Return a number of rows, with what is true of all those that the other column lacks."""
+    cells = _shared_cells(odd, comparison)
+    which = "" if len(odd) == count else f"{len(odd)} only here: "
+    return _short(f"{count} ({which}{cells})") if cells else str(count)
+
+
+def _shared_cells(rows: list[Change], comparison: Comparison) -> str:
     cells = []
-    for example in examples[:1]:
-        kind = kind_of(example)
-        for path, (_old, new) in example.cells.items():
-            is_random = (kind, path) in comparison.views and not comparison.is_whole(kind, path)
-            if not is_random and DIGEST_MARK not in str(new):
-                cells.append(f"{path} {cell_text(example, path)}".removeprefix(f"{CALL_LABEL} "))
-    return _short(f"{count} ({', '.join(cells)})") if cells else str(count)
+    for path in _telling_paths(rows[0], comparison) if rows else ():
+        text, *others = {cell_text(row, path) for row in rows}
+        if not others:
+            cells.append(f"{path} {text}".removeprefix(f"{CALL_LABEL} "))
+    return ", ".join(cells)
+
+
+def _telling_paths(change: Change, comparison: Comparison) -> Iterator[str]:
+    kind = kind_of(change)
+    for path, (_old, new) in change.cells.items():
+        is_random = (kind, path) in comparison.views and not comparison.is_whole(kind, path)
+        if not (is_random or DIGEST_MARK in str(new) or path.endswith(ENTRIES)):
+            yield path
 
 
 def _wording(change: Change) -> tuple[str, str, str]:
@@ -112,6 +165,13 @@ def _wording(change: Change) -> tuple[str, str, str]:
 
 def _moves(steps: list[Step], up: str, down: str) -> str:
     return _short(" and ".join(f"{down if size < 0 else up} by {abs(size):.12g}" for (size,) in sorted(steps)))
+
+
+def names_text(names: Sequence[str]) -> str:
+    """Return the first of these tables, and count the rest."""
+    if len(names) <= MAX_NAMES + 1:
+        return ", ".join(names)
+    return f"{', '.join(names[:MAX_NAMES])} and {len(names) - MAX_NAMES} more"
 
 
 def cell_text(change: Change, path: str) -> str:

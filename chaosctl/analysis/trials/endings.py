@@ -11,7 +11,7 @@ A request *fails* if it does not get the answer that its samples got, whatever t
 If a trial ends in none of these ways, some of its attempts may be undone (`undone.py`).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property
@@ -103,6 +103,12 @@ class Case:
             failed.append(self.normal.has_failed(request, answer) and not is_second)
         return failed
 
+    @property
+    def ends_with_other_success(self) -> bool:
+        """Whether the last answer has another status of success than usual, such as 200 for 201."""
+        last, usual = self.trial.answers[-1].status, self.request.status
+        return not self.trial.race and last != usual and last[:1] == usual[:1] == "2"
+
     def has_lost_lock(self, position: int) -> bool:
         """Return whether a request of a race was held until its lock expired. It may then be refused in any way."""
         return position == 0 and bool(self.trial.expired_lock)
@@ -137,6 +143,16 @@ class Case:
 
     def model(self, requests: Sequence[str], race: str | None = None) -> Sample | None:
         return self.normal.model(requests, race, self.trial.sample_count)
+
+    def in_order(self, tables: Iterable[str]) -> list[str]:
+        """Return each of these once, as the requests write them. The main work mostly comes before its records."""
+        messages = [each for name in self.trial.requests for each in self.normal.warm_up.request(name).messages]
+        written = list(dict.fromkeys(name for message in messages for name in message.writes))
+
+        def position(table: str) -> int:
+            return next((number for number, name in enumerate(written) if is_among(table, [name])), len(written))
+
+        return sorted(sorted(set(tables)), key=position)
 
     def _endings(self) -> Iterator[tuple[Ending, list[Change]]]:
         trial, name = self.trial, self.request.name

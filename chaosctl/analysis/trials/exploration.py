@@ -16,8 +16,9 @@ from chaosctl.analysis.history.event_types.runner import CallRefused, Unlabelled
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, Search, TriedRequest
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.trials import KnownRequest, Trial, WarmUp
+from chaosctl.analysis.history.trials import KnownRequest, Trial, WarmUp, route_of
 from chaosctl.analysis.trials.accounting import Account
+from chaosctl.analysis.trials.differences import names_text
 from chaosctl.analysis.trials.findings import count_endings, findings_of
 from chaosctl.analysis.trials.holds import not_outlasted
 from chaosctl.analysis.trials.judge import Judgement, judge_trials
@@ -74,7 +75,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         endings=count_endings(judgements, warm_up, expect.accept),
         findings=findings,
         accepted=list(_accepted_lines(expect.accept, accepted)),
-        remarks=[*search.remarks, *takeover_remarks(trials, warm_up), *_remarks(judgements)],
+        remarks=[*_half_done(judgements), *search.remarks, *takeover_remarks(trials, warm_up), *_remarks(judgements)],
         gaps=gaps,
         not_tested=[*_not_raced(search, tested, judgements), *dict.fromkeys(notes), NEVER_TESTED],
         not_compared=account.not_compared(),
@@ -122,6 +123,21 @@ def _reasons(runs: Sequence[StoredRun], *types: type[UnlabelledTraffic | UnreadT
 def _accepted_lines(accept: Mapping[str, str], counts: Counter[str]) -> Iterator[str]:
     for key, reason in accept.items():
         yield f"{key} ({count_text(counts[key], 'trial') if counts[key] else 'no trial showed it'}): {reason}"
+
+
+def _half_done(judgements: Iterable[Judgement]) -> Iterator[str]:
+    """Yield one remark per route, about the trial in which most was missing before the retry."""
+    by_route = defaultdict(list)
+    for each in judgements:
+        if each.half_done:
+            by_route[route_of(each.trial.requests[0])].append((each.trial.name, each.half_done))
+    for route, trials in sorted(by_route.items()):
+        name, (changed, lacking) = max(sorted(trials), key=lambda pair: len(pair[1].lacking))
+        yield (
+            f"{route} is not atomic. A failed attempt changed {names_text(changed)}, but did not finish its work in "
+            f"{names_text(lacking)}. The data was right after the client's retry, which a user may never send. "
+            f"Fault: {name}."
+        )
 
 
 def _remarks(judgements: Iterable[Judgement]) -> list[str]:

@@ -21,6 +21,7 @@ from chaosctl.analysis.history.trials import (
     WarmedUp,
     WarmUp,
 )
+from chaosctl.analysis.trials.attempts import HalfDone, half_done_before_retry
 from chaosctl.analysis.trials.checks import find_anomalies, has_declared_outcome, serves_later_requests
 from chaosctl.analysis.trials.endings import Case, Ending
 from chaosctl.analysis.trials.normal import Normal, is_among
@@ -37,6 +38,8 @@ class Judgement(NamedTuple):
     remarks: list[str]
     ending: TrialEnding = ""
     """Empty if its changes were not compared. Only the user can tell whether an "unclear" one is undone."""
+    half_done: HalfDone | None = None
+    """For a trial that has ended well: what the client's retry had to repair."""
 
     @property
     def symptom(self) -> Symptom | None:
@@ -54,7 +57,9 @@ class Judge(Normal):
         if trial.outage or trial.hung_s:  # The work of a program that is stuck is late, of course.
             symptoms = [each for each in symptoms if not (each.may_heal and (each.doubt or trial.hung_s))]
         symptoms.sort(key=lambda symptom: (bool(symptom.doubt), symptom.is_question))
-        return Judgement(trial, symptoms, [] if symptoms or trial.missed else list(_remarks(case)), _ending(case))
+        if symptoms or trial.missed:
+            return Judgement(trial, symptoms, [], _ending(case))
+        return Judgement(trial, [], list(_remarks(case)), _ending(case), half_done_before_retry(case))
 
     def is_unfinished(self, trial: Trial) -> bool:
         """Return whether a row is in a state such as "trying", which recovery may still end."""

@@ -19,6 +19,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from enum import StrEnum
 from hashlib import blake2b
+from itertools import product
 from math import fsum
 from zlib import crc32
 
@@ -51,6 +52,7 @@ DAY_S = 86400
 YEAR_S = 366 * DAY_S
 MAX_DEPTH = 12
 MAX_WORDS = 200
+MAX_PAIRS = 40_000
 
 _ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
@@ -110,6 +112,25 @@ class Flattener:
             is_settled=is_foreign and ids.isdisjoint(self.unsettled_ids),
             has_own_id=has_own_id,
         )
+
+    def paired(self, gone: Sequence[Row], new: Sequence[Row]) -> list[tuple[Row | None, Row | None]]:
+        """Return the old and the new version of each row, for a table without a primary key.
+
+        An UPDATE there looks like one row that is gone and one that is new. So the most similar two are one row, unless
+        they belong to different requests.
+        """
+        old_ids, new_ids = ([set(self._ids_in(row)) for row in side] for side in (gone, new))
+        likeness = {}
+        for was, now in product(range(len(gone)), range(len(new))) if len(gone) * len(new) <= MAX_PAIRS else ():
+            if old_ids[was] <= new_ids[now] or new_ids[now] <= old_ids[was]:
+                are_equal = [value == new[now].get(column) for column, value in gone[was].items()]
+                likeness[was, now] = old_ids[was] == new_ids[now], sum(are_equal), are_equal
+        olds, news = dict(enumerate(gone)), dict(enumerate(new))
+        pairs: list[tuple[Row | None, Row | None]] = []
+        for was, now in sorted(likeness, key=likeness.__getitem__, reverse=True):
+            if was in olds and now in news:
+                pairs.append((olds.pop(was), news.pop(now)))
+        return [*pairs, *((row, None) for row in olds.values()), *((None, row) for row in news.values())]
 
     def cells(self, row: Row) -> dict[str, Cell]:
         """Return the values by path. Those of an array are sorted, because a race may change their order."""

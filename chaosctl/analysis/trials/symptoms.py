@@ -1,15 +1,18 @@
 """Words an anomaly, and says how certain it is."""
 
 import re
+from collections.abc import Iterable
+from enum import StrEnum
 from typing import Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import TracedId, Trial
+from chaosctl.analysis.trials.attempts import Between, endings_around
 from chaosctl.analysis.trials.checks import Anomaly, Name
-from chaosctl.analysis.trials.differences import Difference, difference_at, differences_of
-from chaosctl.analysis.trials.endings import Case, Ending
+from chaosctl.analysis.trials.differences import Difference, difference_at, differences_of, names_text
+from chaosctl.analysis.trials.endings import Case, Ending, Fit
 from chaosctl.analysis.trials.holds import how_held
 from chaosctl.analysis.trials.takeovers import absence_details
 
@@ -22,15 +25,15 @@ SymptomKind = Literal[
     "in doubt",
     "race",
     "doubled",
+    "lost",
+    "stays wrong",
+    "not undone",
+    "unfinished",
+    "scenario fails",
+    "half done",
     "deadlock",
     "refused",
     "hangs",
-    "not undone",
-    "unfinished",
-    "lost",
-    "half done",
-    "stays wrong",
-    "scenario fails",
     # Questions.
     "touches others",
     "undone",
@@ -45,7 +48,16 @@ SymptomKind = Literal[
     "same answer",
     "other answer",
 ]
-"""What can go wrong, the worst first. Work is "half done" and not "lost" if the client never got a success."""
+"""What can go wrong, the worst first. Work is "half done" and not "lost" if its attempt got no success."""
+
+
+class Harm(StrEnum):
+    """What wrong data means for the client, with the words that begin the title."""
+
+    LOST = "Acknowledged work is lost"
+    DOUBLED = "Acknowledged work is doubled"
+    WRONG = "An acknowledged request left wrong data"
+    NOT_ATOMIC = "A failed request was not atomic"
 
 
 class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -53,6 +65,8 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     kind: SymptomKind
     title: str
+    harm: Harm | None = None
+    """None if this is not about the request's own data."""
     details: list[str] = []
     subjects: list[str] = []
     """The tables, stubs and effects that are wrong."""
@@ -143,6 +157,8 @@ _WORDS: dict[Name, _Words] = {
     ),
 }
 
+_BETWEEN = "{sent}: the failed attempt changed {changed}, but did not finish its work in {lacking}."
+
 _ADVICE: dict[Name, list[str]] = {
     "refused": ["A client does not repeat a request after that status. It would after 409."],
     "in doubt": [
@@ -154,19 +170,21 @@ _ADVICE: dict[Name, list[str]] = {
 
 def symptom_of(anomaly: Anomaly, case: Case) -> Symptom:
     words, differences = _words_for(anomaly), _differences(anomaly, case)
+    between = endings_around(case) if anomaly.name in ("too much", "too little") else None
     subjects = list(anomaly.subjects) or sorted({change.table for change in anomaly.rows.changes})
-    facts = _facts(anomaly, case) | {"subjects": ", ".join(subjects)}
-    facts["difference"] = differences[0].sentence.format(anomaly.ending) if differences else ""
+    facts = _facts(anomaly, differences, case) | {"subjects": ", ".join(subjects)}
+    harm = Harm.NOT_ATOMIC if between else _harm(anomaly, differences, case)
+    details = _first_differences(between, case) if between else _details(anomaly, case)
     symptom = Symptom(
-        kind=_kind(words.kind, case),
-        title=words.title.format_map(facts),
-        details=_details(anomaly, case) + (how_held(case.trial) if differences or case.trial.race else []),
+        kind=_kind("lost" if between else words.kind, harm, case),
+        title=_title_between(between, case) if between else words.title.format_map(facts),
+        harm=harm,
+        details=details + (how_held(case.trial) if differences or case.trial.race else []),
         subjects=subjects,
         differences=differences,
         reference=anomaly.ending.value,
         remains=str(facts.get("remains", "")),
-        may_heal=words.kind in ("lost", "not undone", "unfinished")
-        or (words.kind in ("differs", "varies more") and bool(anomaly.rows.missing)),
+        may_heal=_may_heal(words.kind, anomaly),
         is_traced="trace" in facts or anomaly.name == "effects wiped",
     )
     symptom.details.extend(absence_details(case.trial, is_repeated=words.kind == "doubled"))
@@ -174,9 +192,58 @@ def symptom_of(anomaly: Anomaly, case: Case) -> Symptom:
         return replace(symptom, doubt=doubt)
     if words.question:
         return replace(symptom, doubt=words.question.format_map(facts), is_question=True)
+    return _as_proven(symptom, case, tables=[] if between else [line.table for line in differences])
+
+
+def _may_heal(kind: SymptomKind, anomaly: Anomaly) -> bool:
+    if kind in ("differs", "varies more"):
+        return bool(anomaly.rows.missing)
+    return kind in ("lost", "not undone", "unfinished")
+
+
+def _as_proven(symptom: Symptom, case: Case, tables: list[str]) -> Symptom:
+    """Put the harm before the title, with the wrong tables: only the reader knows which of them matters most."""
     if symptom.may_heal and (case.request.is_async or (case.normal.warm_up.polls and not case.trial.race)):
         symptom.details.append(DEADLINE_ADVICE)
-    return symptom
+    where = f" ({names_text(list(dict.fromkeys(tables)))})" if len(set(tables)) > 1 else ""
+    return replace(symptom, title=f"{symptom.harm}{where}. {symptom.title}") if symptom.harm else symptom
+
+
+def _harm(anomaly: Anomaly, differences: list[Difference], case: Case) -> Harm | None:
+    kind = _WORDS[anomaly.name].kind
+    if kind not in ("lost", "doubled", "not undone", "unfinished") and anomaly.name != "same value":
+        return None
+    failures = [failed or each.is_refusal for failed, each in zip(case.has_failed, case.trial.answers, strict=True)]
+    if all(failures) and not case.ends_with_other_success:
+        return Harm.NOT_ATOMIC if case.found or case.trial.traces else None
+    if kind in ("not undone", "unfinished"):
+        is_of_failure = any(failures) and (anomaly.ending is Ending.ONE_UNDONE or endings_around(case))
+        return Harm.NOT_ATOMIC if is_of_failure else Harm.WRONG
+    return _HARM_TO_EFFECTS.get(anomaly.name) or _harm_to_rows(anomaly, differences, case)
+
+
+_HARM_TO_EFFECTS: dict[Name, Harm] = {
+    "effect repeated": Harm.DOUBLED,
+    "no effect": Harm.LOST,
+    "effect missing": Harm.LOST,
+}
+
+
+def _harm_to_rows(anomaly: Anomaly, differences: list[Difference], case: Case) -> Harm:
+    trends = {line.trend for line in differences}
+    if "more" not in trends and ("less" in trends or any(map(case.unfinished, anomaly.rows.surplus))):
+        return Harm.LOST
+    is_more = trends == {"more"} or ("more" in trends and anomaly.name == "too much")
+    # If two different requests both get the last item, each has done its work once.
+    return Harm.DOUBLED if is_more and case.trial.race != "together" else Harm.WRONG
+
+
+def _title_between(between: Between, case: Case) -> str:
+    lines = [differences_of(fit.wrong, fit.usual, case) for fit in between]
+    # Another value alone may be the retry's, such as the next number of an invoice.
+    telling = ([line for line in side if line.trend != "other"] or side for side in lines)
+    changed, lacking = (names_text(list(dict.fromkeys(line.table for line in side))) for side in telling)
+    return _BETWEEN.format(sent=_how_sent(case.trial), changed=changed, lacking=lacking)
 
 
 def _words_for(anomaly: Anomaly) -> _Words:
@@ -189,16 +256,18 @@ def _words_for(anomaly: Anomaly) -> _Words:
     return _Words("extra", words.title, "May the request leave that in {subjects}, beside its usual work?")
 
 
-def _kind(kind: SymptomKind, case: Case) -> SymptomKind:
+def _kind(kind: SymptomKind, harm: Harm | None, case: Case) -> SymptomKind:
     if kind in ("lost", "doubled") and case.trial.race:
         return "race"
-    return "half done" if kind == "lost" and all(case.has_failed) else kind
+    if kind == "lost" and harm is Harm.NOT_ATOMIC and any(case.has_failed):
+        return "half done"
+    return "doubled" if harm is Harm.DOUBLED else kind
 
 
 def _differences(anomaly: Anomaly, case: Case) -> list[Difference]:
     if "path" in anomaly.facts:
         return [difference_at(str(anomaly.facts["path"]), anomaly.rows, case.comparison)]
-    lines = differences_of(anomaly.rows, anomaly.usual, case.comparison)
+    lines = differences_of(anomaly.rows, anomaly.usual, case)
     return sorted(lines, key=lambda line: line.table == anomaly.facts.get("table"))  # The title names that one anyway.
 
 
@@ -216,11 +285,12 @@ def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
     return f"It may be late: {why}. {LATE_ADVICE}" if why and is_about_data else ""
 
 
-def _facts(anomaly: Anomaly, case: Case) -> dict[str, object]:
+def _facts(anomaly: Anomaly, differences: list[Difference], case: Case) -> dict[str, object]:
     """Return what the sentences may name."""
     trial = case.trial
     facts: dict[str, object] = {
         "request": trial.requests[0],
+        "difference": differences[0].sentence.format(anomaly.ending) if differences else "",
         "sent": _how_sent(trial),
         "outage": "was stuck until restarted" if trial.outage and trial.outage.did_restart_help else "did not recover",
         "assertion": _assertion(trial.scenario_output or []),
@@ -246,20 +316,27 @@ def _details(anomaly: Anomaly, case: Case) -> list[str]:
     if anomaly.name in _ADVICE:
         return list(_ADVICE[anomaly.name])
     # A row less than after two requests looks like a correct retry, unless we show what was doubled.
-    for once in case.fits if anomaly.ending is Ending.TWICE and anomaly.name != "doubtful rows" else ():
-        if once.ending is Ending.USUAL:
-            lines = differences_of(once.wrong, once.usual, case.comparison)
-            return [line.sentence.format(Ending.ONCE) for line in lines[:1]]
+    if anomaly.ending is Ending.TWICE and anomaly.name != "doubtful rows":
+        return _first_differences([fit for fit in case.fits if fit.ending is Ending.USUAL], case)
     return [f"It left {left}."] if (left := anomaly.facts.get("left")) else []
+
+
+def _first_differences(fits: Iterable[Fit], case: Case) -> list[str]:
+    sentences = []
+    for fit in fits:
+        ending = Ending.ONCE if fit.ending is Ending.USUAL else fit.ending
+        sentences += [line.sentence.format(ending) for line in differences_of(fit.wrong, fit.usual, case)[:1]]
+    return sentences
 
 
 def _how_sent(trial: Trial) -> str:
     status = "".join(answer.status for answer in trial.answers)
+    answered = "with no answer" if status == "no answer" else f"answered with {status}"
     how = {
         "twice": "sent twice at once",
         "two-users": "sent by two users at once",
         "together": f"sent together with {trial.requests[-1]}",
-        None: "sent again after an error" if len(trial.answers) > 1 else f"answered with {status}",
+        None: "sent again after an error" if len(trial.answers) > 1 else answered,
     }
     stall = f", with a stall of {trial.held_s:.0f} s that outlasted its lock" if trial.expired_lock else ""
     return f"{trial.requests[0]}, {how[trial.race]}{stall}"

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from itertools import islice, zip_longest
+from itertools import groupby, islice, zip_longest
 from urllib.parse import parse_qsl, unquote
 
 import msgspec
@@ -105,6 +105,8 @@ class ChangeWatcher:
             if len(rows) > MAX_CHANGES:
                 self.error = f"more than {MAX_CHANGES:,} rows have changed, such as in {rows[-1][0]}."
                 return []
+            if service not in self._redises:
+                rows = list(_with_updates(rows, server.layouts, flattener))
             changes += self._changed_rows(service, rows, flattener)
         return [self._with_newest_rows(change) for change in changes if change]
 
@@ -260,6 +262,17 @@ class ChangeWatcher:
         change.is_settled = change.is_foreign and call.ids.isdisjoint(self.unsettled_ids)
         change.idempotency_key = call.idempotency_key
         return change
+
+
+def _with_updates(
+    rows: list[_ChangedRow], layouts: dict[str, TableRows], flattener: Flattener
+) -> Iterator[_ChangedRow]:
+    """Yield the rows, and join the two versions of each that has no primary key."""
+    for table, of_table in groupby(rows, key=lambda row: row[0]):
+        pairs = [(old, new) for _table, old, new in of_table]
+        if not layouts[table].key:
+            pairs = flattener.paired([old for old, _new in pairs if old], [new for _old, new in pairs if new])
+        yield from ((table, old, new) for old, new in pairs)
 
 
 def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict[str, set[str]]) -> dict[str, str]:

@@ -123,7 +123,9 @@ class Injection:
         self.may_retry = is_broken_by_fault and can_be_judged and not burst_size and not self.trial.hung_s
         if self.may_retry:
             await self._client.wait_for_quiet()
+            is_undecided = bool(await sampler.branches.read())
             await self.read()
+            self.trial.changes_before_retry = None if is_undecided or self.trial.unread else self.trial.changes
             self.trial.written_after_fault = _written_after_fault(self._client.activity_since(self.since_ns))
         while self.may_retry and len(self.replies) <= MAX_RETRIES:
             await self._clock.sleep((len(self.replies) - 1) * BACKOFF_NS)  # A pool may hand out more dead connections.

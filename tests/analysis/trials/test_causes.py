@@ -70,13 +70,21 @@ def test_accept_must_name_all_the_damage(key, is_accepted):
 
 GROUPS = {
     "one entry of a feed in three requests": (
-        [suspect("lost", "feed"), suspect("half done", "feed", [CANCEL]), suspect("lost", "feed", ["PUT /x"], CRASH)],
+        [suspect("lost", "feed"), suspect("lost", "feed", [CANCEL]), suspect("lost", "feed", ["PUT /x"], CRASH)],
         {"missing: feed": 3},
     ),
     "other tables": ([suspect("lost", "a"), suspect("lost", "b")], {"missing: a": 1, "missing: b": 1}),
     "a request that breaks at three places": (
+        [suspect("half done", "a"), suspect("half done", "b"), suspect("half done", "a b")],
+        {"POST /pay, half done: a, b": 3},
+    ),
+    "a trial that loses both does not join two bugs": (
         [suspect("lost", "a"), suspect("lost", "b"), suspect("lost", "a b")],
-        {"missing: a, b": 3},
+        {"missing: a, b": 2, "missing: b": 1},
+    ),
+    "each request needs its own transaction, and an acknowledged loss comes before both": (
+        [suspect("half done", "a"), suspect("half done", "a", [CANCEL]), suspect("refused"), suspect("lost", "a")],
+        {"missing: a": 1, "POST /pay, half done: a": 1, "POST /cancel, half done: a": 1, "POST /pay, refused": 1},
     ),
     "a shared bug does not swallow that of one request": (
         [suspect("lost", "feed"), suspect("lost", "feed", [CANCEL]), suspect("lost", "feed orders")],
@@ -119,7 +127,6 @@ def test_worst_suspect_leads_its_group():
         suspect("lost", "a b", name="4"),
         suspect("lost", "a", name="3"),
         suspect("lost", "a", fault={"kind": "half-open"}, name="2"),
-        suspect("half done", "a b", name="1"),
         suspect("lost", "a b", doubt="late", name="0"),
     ]
     assert list(group_by_cause(suspects[::-1]).values()) == [suspects]

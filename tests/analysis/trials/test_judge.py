@@ -178,11 +178,11 @@ RELATIONS = {
     "an expiry a minute later": (EXPIRY.fault(until(None, 30 * DAY_S + 60)), "pass"),
     "an expiry a day later": (EXPIRY.fault(until(None, 31 * DAY_S)), "lost: members"),
     "a time takes its step": (AUCTION.fault(until(9000, 9060)), "pass"),
-    "a time takes two steps": (AUCTION.fault(until(9000, 9120)), "lost: members"),
+    "a time takes two steps": (AUCTION.fault(until(9000, 9120)), "doubled: members"),
     "a sliding expiry": (SLIDING.fault([PAID, *until(DAY_S - 99, DAY_S)]), "pass"),
     "a time that no sample moves": (SLIDING.fault([PAID, *until(DAY_S, 2 * DAY_S)]), "doubled: members"),
     "a month of another length": (MONTHLY.fault(month(6, 1)), "pass"),
-    "two months": (MONTHLY.fault(month(6, 2)), "lost: members"),
+    "two months": (MONTHLY.fault(month(6, 2)), "doubled: members"),
     "two numbers": (NUMBERED.race(invoices(7, 8)), "pass"),
     "one number twice": (NUMBERED.race(invoices(7, 7)), "race: invoices"),
     "numbers that repeat without a race": (app(invoices).twice(invoices(1, 2)).race(invoices(7, 7)), "pass"),
@@ -695,13 +695,6 @@ def test_title_says_what_differs(case):
     assert TITLES[case] in CASES[case][0].judgement().symptom.title
 
 
-def test_a_retry_that_is_like_neither_one_request_nor_two_shows_both():
-    shop = app([PAYMENT, stock(10, 8)]).twice([PAYMENT, PAYMENT, stock(10, 6)])
-    symptom = shop.fault([PAYMENT, stock(10, 6)], ERROR, OK).judgement().symptom
-    assert "payments gained 1 row. Sent twice without a fault, it gains 2 rows." in symptom.title
-    assert symptom.details == ["stock.count fell by 4. Sent once, it falls by 2."]
-
-
 @pytest.mark.parametrize(
     ("output", "headline"),
     [
@@ -722,8 +715,8 @@ def test_differences_show_the_values_that_tell_something():
     (difference,) = app(rows).fault(rows(7) + rows(8)).judgement().symptom.differences
     assert (difference.name, difference.found, difference.usual) == (
         "payments, new rows",
-        "2 (amount 5, at now)",
-        "1 (amount 5, at now)",
+        "2 (1 only here: amount 5, at now)",
+        "1",
     )
 
 

@@ -20,8 +20,10 @@ CAUSES = {
     # transaction, and the size of a new repository in a third.
     "gitea": {
         "DELETE /api/v1/user/starred/tester/*, race: repository, user": 3,
-        "missing: action": 6,
-        "missing: action, repository": 2,
+        "missing: action": 1,
+        "POST /api/v1/user/repos, half done: action, repository": 3,
+        "POST /api/v1/repos/tester/*/issues, half done: action": 2,
+        "POST /api/v1/repos/tester/*/issues/*/comments, half done: action": 2,
     },
     # Oscar 4.2.1 accepts a voucher for a basket that is being checked out at the full price. It also counts the uses
     # of a voucher by reading and writing back (django-oscar#4580).
@@ -41,7 +43,7 @@ CAUSES = {
     "bankfeed-bug": {"missing: entries": 4},  # A job that runs again flips the signs back.
     "crm-bug": {"POST /deals, doubled: auditlog": 4, "POST /deals/*/win, doubled: auditlog": 3},  # A stale buffer.
     "invoicing-bug": {"POST /companies/*/invoices, race: companies, invoices": 2, "missing: companies, invoices": 4},
-    "memberships-bug": {"missing: members": 1},  # A retry extends a date again.
+    "memberships-bug": {"POST /members/*/renewals, doubled: members": 1},  # A retry extends a date again.
     "sharing-bug": {"missing: grant:plan-{id}:*": 4},  # A key never gets its expiry.
     "waitlist-bug": {"POST /courses/pottery/waitlist, race: signups": 2},  # Two users get one position.
     "damage-becomes-normal-bug": {"missing: orders": 1, "POST /orders/*, stays wrong: orders": 1},

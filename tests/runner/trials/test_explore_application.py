@@ -69,7 +69,7 @@ def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
     result = explore(write_shop("twice"), "--limit=1")
     (finding,) = result["findings"]
     assert result["exit_code"] == ExitCode.REGRESSED
-    assert finding["title"] == '"payment" happened twice.'
+    assert finding["title"] == 'Acknowledged work is doubled. "payment" happened twice.'
     assert "at bank -> worker: answer to POST" in finding["faults"][0]
     assert f"chaosctl run {finding['file']}" in run_chaosctl("report").stdout
 
@@ -84,7 +84,7 @@ def test_a_rare_compensation_is_explored_and_an_outcome_that_never_occurs_is_nam
         '--set=expect.outcomes={done=["order", "payment"], undone=["order", "payment", "refund"], gift=["refund"]}',
     )
     (finding,) = result["findings"]
-    assert finding["title"] == '"refund" happened twice.'
+    assert finding["title"] == 'Acknowledged work is doubled. "refund" happened twice.'
     assert 'The outcome "gift"' in str(result["not_tested"])
 
     write_shop("none")
@@ -193,7 +193,8 @@ def test_exactly_the_bugs_of_the_example_shop_are_found(name, bug, titles):
     result = explore(EXAMPLES / f"shop/{name}.toml", f"--set=system.environment.BUG={bug}")
     assert result["verdict"] == ("fail" if titles else "pass"), result["why"]
     # A crash of the broker may repeat a message more than once.
-    assert {re.sub(r"[0-9]+ times", "twice", finding["title"]) for finding in result["findings"]} == titles
+    found = {finding["title"].partition(". ")[2] for finding in result["findings"]}
+    assert {re.sub(r"[0-9]+ times", "twice", title) for title in found} == titles
 
 
 @pytest.mark.conformance
@@ -201,7 +202,8 @@ def test_exactly_the_bugs_of_the_example_shop_are_found(name, bug, titles):
 def test_a_request_that_reached_no_server_is_lost_even_without_pending_queries():
     overrides = ["--set=system.environment.BUG=hides-errors", "--set=expect.pending={}", "--set=expect.deadline=10s"]
     (finding,) = explore(EXAMPLES / "shop/outbox.toml", "--limit=20", *overrides)["findings"]
-    assert (finding["verdict"], finding["title"]) == ("fail", "An acknowledged order had no effect.")
+    assert finding["verdict"] == "fail"
+    assert finding["title"] == "Acknowledged work is lost. An acknowledged order had no effect."
 
 
 @pytest.mark.conformance
