@@ -121,11 +121,12 @@ def run(
     )
 
 
-def explore(
+def explore(  # noqa: PLR0913 - one for each option of the command.
     application: str | PathLike[str],
     *,
     only: str | Sequence[str] = (),
     seconds: float | None = None,
+    resume: bool = False,
     workers: int | None = None,
     overrides: Mapping[str, object] | None = None,
     results: str | PathLike[str] = "results",
@@ -140,7 +141,8 @@ def explore(
     set_arguments = [f"{key}={toml_text(value)}" for key, value in (overrides or {}).items()]
     if workers is not None and workers < 1:
         raise BadInput("workers: must be at least 1.")
-    options = ExploreOptions(seconds=seconds, only=(only,) if isinstance(only, str) else tuple(only), workers=workers)
+    texts = (only,) if isinstance(only, str) else tuple(only)
+    options = ExploreOptions(seconds=seconds, only=texts, workers=workers, resumes=resume)
     with _RUN_LOCK, _restoring_interpreter(), converting_errors():
         file = find_experiment(str(Path(application)))
         experiment = load_file(file, catalogue(), set_arguments)

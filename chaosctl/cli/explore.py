@@ -25,7 +25,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.reports.searches import explore_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import plan_of
-from chaosctl.search.application import explore_application
+from chaosctl.search.application import explore_application, noting_signals
 from chaosctl.search.explore import ExploreOptions, as_document, write_files
 from chaosctl.search.explore import explore as explore_schedules
 from chaosctl.search.explore.schedule_job import try_schedule
@@ -57,6 +57,7 @@ def explore(
     only: Annotated[
         list[str] | None, typer.Option(metavar="TEXT", help="For an application: only requests with this text.")
     ] = None,
+    resume: Annotated[bool, typer.Option("--resume", help="For an application: go on with its last search.")] = False,
     workers: Workers = None,
     dask: Dask = None,
     overrides: Overrides = None,
@@ -79,7 +80,7 @@ def explore(
     Example: chaosctl explore two-phase-commit/explore --pairs --time 60s
     """
     limit_s = parse_seconds("--time", seconds) if seconds else None
-    options = ExploreOptions(pairs, limit, limit_s, occurrences, thorough, tuple(only or ()), workers, dask)
+    options = ExploreOptions(pairs, limit, limit_s, occurrences, thorough, tuple(only or ()), workers, dask, resume)
     file = find_experiment(experiment)
     overrides = [*(overrides or []), *_scenario_overrides(scenario, file)]
     loaded_experiment = load_file(file, catalogue(), overrides)
@@ -90,11 +91,14 @@ def explore(
         with recorded_command(results, experiment) as command, searching() as line:
             exploration = explore_application(file, overrides, loaded_experiment, options, results, line)
             command.add(Path(exploration.folder))
-        _show_findings(exploration, file, as_json=as_json, as_html=as_html, show_all=show_all)
+        with noting_signals():  # A further Ctrl-C must not cut the report short.
+            _show_findings(exploration, file, as_json=as_json, as_html=as_html, show_all=show_all)
         raise typer.Exit(exploration.exit_code)
 
     if thorough or only:
         raise BadInput("--thorough and --only need an application. A pattern gets every fault anyway.")
+    if resume:
+        raise BadInput("--resume needs an application.")
     simulated = plan_of(loaded_experiment, file, seed=None, simulate=True).experiment
     pool = simulation_pool(try_schedule, dask, workers)
     with searching() as line:

@@ -281,6 +281,17 @@ class WarmUp(Record, kw_only=True):
     gaps: list[str] = []
     notes: list[str] = []
 
+    @property
+    def outline(self) -> list[str]:
+        """What all warm-ups of one application agree on: the requests that may change data, with their answers."""
+        return [f"{request.name} with status {request.status}" for request in self.requests if not request.is_safe]
+
+    @property
+    def needs_last_readings(self) -> bool:
+        """Whether the end of a run may show what no trial does: an effect that repeats late, or an unused server."""
+        servers = {name for name, service in self.services.items() if service.role == "server"}
+        return bool(self.contracts or servers - {dest for _, dest in self.links})
+
     def request(self, name: str) -> KnownRequest:
         return next((each for each in self.requests if each.name == name), KnownRequest(name=name))
 

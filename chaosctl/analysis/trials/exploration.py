@@ -12,19 +12,21 @@ from typing import Literal
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.checks.liveness.outages import find_outage
 from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic, UnreadTraffic
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, Search, TriedRequest
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, Search, SearchRun, TriedRequest
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.trials import KnownRequest, Trial, WarmUp, route_of
 from chaosctl.analysis.trials.accounting import Account
 from chaosctl.analysis.trials.differences import names_text
 from chaosctl.analysis.trials.findings import count_endings, findings_of
 from chaosctl.analysis.trials.holds import not_outlasted
-from chaosctl.analysis.trials.judge import Judgement, judge_trials
+from chaosctl.analysis.trials.judge import Judge, Judgement, judge_trials
 from chaosctl.analysis.trials.takeovers import takeover_remarks, untested_failovers
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
+from chaosctl.analysis.verdict.liveness import decide_overdue
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.support.errors import ExitCode
@@ -38,10 +40,11 @@ GAPS_OF_PLAIN_RUNS = ("not-started/", "no-effect/", "incomplete", BUSY_MACHINE)
 def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectTable) -> ApplicationExploration:
     """Return the verdict. `runs` are those of `search.runs`, and the first has the folder of the search."""
     judged = [judge_trials(run.recording, expect.ignore) for run in runs]
+    search, counted = _counting(search, runs, judged)
     findings, accepted = findings_of(search, judged, expect.accept)
-    searching = [number for number, run in enumerate(search.runs) if not run.repeats]
-    judgements = list(chain.from_iterable(judged[number][1] for number in searching))
-    warm_up = max((judge.warm_up for judge, _ in judged), key=lambda warm_up: bool(warm_up.requests))
+    searching = _searching(search)
+    judgements = list(chain.from_iterable(counted[number] for number in searching))
+    warm_up = judged[searching[0]][0].warm_up
     requests = _tried_requests(search, warm_up, judgements)
     tested = [warm_up.request(request.name) for request in requests]
 
@@ -49,16 +52,16 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
     gaps = [*_reasons(runs, UnlabelledTraffic), *_missing_trials(search, judgements), *warm_up.gaps]
     gaps += _missed_trials(search, judgements)
     for number in searching:
-        judge, own = judged[number]
-        account.add(judge, [request.name for request in requests], [each.trial for each in own])
-        if own:
-            gaps += _gaps_of_run(search, runs[number])
-            checks += _other_checks(runs[number], own)
+        judge, recorded = judged[number]
+        account.add(judge, [request.name for request in requests], [each.trial for each in counted[number]])
+        if counted[number]:
+            gaps += _gaps_of_run(runs[number])
+            checks += [] if search.runs[number].is_disturbed else _other_checks(runs[number], recorded)
     gaps = list(dict.fromkeys([*gaps, *account.gaps]))
     notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused)]
     trials = [each.trial for each in judgements]
     notes += [*_timers_not_outlasted(judgements), *untested_failovers(trials, warm_up)]
-    tried = _count_tried(trials)
+    tried, not_tried = _count_tried(trials), _not_tried(search, trials)
     verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
     exit_code = exit_code_for(Verdict(verdict), Verdict(expect.verdict))
     return ApplicationExploration(
@@ -70,8 +73,10 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         why=f"Interrupted. {why}" if search.is_interrupted else why,
         is_interrupted=search.is_interrupted,
         requests=requests,
-        planned=len(search.plan) - len(_replaced(search)),
+        planned=tried + sum(map(len, not_tried.values())),
         tried=tried,
+        not_tried=not_tried,
+        resume_command=search.resume_command,
         endings=count_endings(judgements, warm_up, expect.accept),
         findings=findings,
         accepted=list(_accepted_lines(expect.accept, accepted)),
@@ -84,6 +89,40 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         search_s=search.search_s,
         wall_s=search.wall_s,
     )
+
+
+def counted_trials(entry: SearchRun, run: StoredRun, warm_up: WarmUp, recorded: list[Judgement]) -> list[Judgement]:
+    """Return the trials of a run that need not run again. A run that was cut short keeps them too.
+
+    But if it lacks last readings that it needs, it must not add to a pass, and keeps only what it has found.
+    """
+    taken = [each for each in recorded if entry.trials is None or each.trial.name in entry.trials]
+    if not warm_up.needs_last_readings or (_has_finished(run) and not entry.is_disturbed):
+        return taken
+    suspects = {each.trial.name for each in taken if each.symptom and not each.symptom.is_question}
+    return [each for each in taken if each.trial.name in suspects]
+
+
+def _has_finished(run: StoredRun) -> bool:
+    """The first run has the verdict of its search even if it was killed, but no checks then."""
+    return run.recording.complete and bool(run.verdict and run.verdict.checks)
+
+
+def _counting(
+    search: Search, runs: Sequence[StoredRun], judged: list[tuple[Judge, list[Judgement]]]
+) -> tuple[Search, list[list[Judgement]]]:
+    """Return the search with only the trials that count, and those of each run."""
+    entries, counted = [], []
+    for entry, run, (judge, recorded) in zip(search.runs, runs, judged, strict=True):
+        counted.append(counted_trials(entry, run, judge.warm_up, recorded))
+        entries.append(replace(entry, trials=[each.trial.name for each in counted[-1]]))
+    return replace(search, runs=entries), counted
+
+
+def _searching(search: Search) -> list[int]:
+    """Return the numbers of the runs that have trials of the plan. If none has, the last shows the warm-up."""
+    numbers = [number for number, run in enumerate(search.runs) if run.trials and not run.repeats]
+    return numbers or [len(search.runs) - 1]
 
 
 def _decide(
@@ -104,7 +143,7 @@ def _decide(
 def _other_checks(run: StoredRun, judgements: list[Judgement]) -> Iterator[CheckResult]:
     """Yield the results of a run's own checks, without those that only repeat what its trials show."""
     symptoms = [symptom for each in judgements for symptom in each.symptoms if not symptom.is_question]
-    checks = dict(run.verdict.checks) if run.verdict else {}
+    checks = _checks_of(run)
     checks.pop("changes", None)
     if any(symptom.kind in ("stuck", "hangs") or symptom.doubt for symptom in symptoms):
         checks.pop("progress", None)
@@ -114,6 +153,14 @@ def _other_checks(run: StoredRun, judgements: list[Judgement]) -> Iterator[Check
         why = f"{effects.why} No trial showed this, so its cause is not known."
         yield replace(effects, result=Verdict.UNKNOWN, why=why)
     yield from checks.values()
+
+
+def _checks_of(run: StoredRun) -> dict[str, CheckResult]:
+    """A run that was cut short may end in the middle of a fault. Only an outage that it has examined counts then."""
+    if run.verdict and _has_finished(run):
+        return dict(run.verdict.checks)
+    outage = find_outage(run.recording)
+    return {"progress": decide_overdue(outage, run.recording)} if outage else {}
 
 
 def _reasons(runs: Sequence[StoredRun], *types: type[UnlabelledTraffic | UnreadTraffic | CallRefused]) -> list[str]:
@@ -159,10 +206,21 @@ def _timers_not_outlasted(judgements: list[Judgement]) -> Iterator[str]:
     return filter(None, (not_outlasted(each.trial) for each in judgements if not each.symptom))
 
 
-def _replaced(search: Search) -> list[str]:
-    """Return the races whose fallback has taken their place."""
-    names = {entry.name for entry in search.plan}
-    return [entry.name for entry in search.plan if entry.fallback and entry.fallback.name in names]
+def _not_tried(search: Search, trials: list[Trial]) -> dict[str, list[str]]:
+    """Return the rest of the plan by the reason, without the races whose fallback has taken their place."""
+    planned = {entry.name for entry in search.plan}
+    ran = {trial.name: trial for trial in trials if not trial.is_follow_up}
+    names = defaultdict(list)
+    for entry in search.plan:
+        if (trial := ran.get(entry.name)) is None:
+            names[_why_left(search)].append(entry.name)
+        elif trial.missed and not (trial.is_serialized and entry.fallback and entry.fallback.name in planned):
+            names[f"did not happen: {trial.missed}"].append(entry.name)
+    return dict(names)
+
+
+def _why_left(search: Search) -> str:
+    return f"did not run, because {search.why_stopped or 'instances of the application were lost'}"
 
 
 def _tried_requests(search: Search, warm_up: WarmUp, judgements: list[Judgement]) -> list[TriedRequest]:
@@ -183,7 +241,7 @@ def _tried_requests(search: Search, warm_up: WarmUp, judgements: list[Judgement]
 def _missing_trials(search: Search, judgements: list[Judgement]) -> Iterator[str]:
     trials = {each.trial.name: each.trial for each in judgements}
     if left := sum(entry.name not in trials for entry in search.plan):
-        yield f"{count_text(left, 'trial')} did not run, because {search.why_stopped or 'their recording is lost'}."
+        yield f"{count_text(left, 'trial')} {_why_left(search)}."
     elif not (search.plan or search.why_stopped):
         yield "No trial was planned: chaosctl saw no request that changes data. Add such a request to the scenario."
     elif all(trial.missed for trial in trials.values()):
@@ -201,10 +259,8 @@ def _missed_trials(search: Search, judgements: list[Judgement]) -> Iterator[str]
     yield from dict.fromkeys(f"The changes could not be read: {each.unread}" for each in trials.values() if each.unread)
 
 
-def _gaps_of_run(search: Search, run: StoredRun) -> Iterator[str]:
-    yield from (gap.text for gap in coverage_gaps(run.recording) if not gap.cause.startswith(GAPS_OF_PLAIN_RUNS))
-    if not (search.is_interrupted or run.verdict):
-        yield "An instance was lost before its last readings."
+def _gaps_of_run(run: StoredRun) -> Iterator[str]:
+    return (gap.text for gap in coverage_gaps(run.recording) if not gap.cause.startswith(GAPS_OF_PLAIN_RUNS))
 
 
 def _not_raced(search: Search, tested: list[KnownRequest], judgements: list[Judgement]) -> Iterator[str]:

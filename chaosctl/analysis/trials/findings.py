@@ -29,7 +29,10 @@ def findings_of(
     suspects: list[Suspect] = []
     repeated: dict[str, Suspect | None] = {}
     for number, (judge, judgements) in enumerate(judged):
+        counted = search.runs[number].trials
         for position, judgement in enumerate(judgements):
+            if counted is not None and judgement.trial.name not in counted:
+                continue
             trial, suspect = judgement.trial, _suspect(judgement, judge, accept)
             suspect = suspect and replace(suspect, run=number, position=position)
             if not search.runs[number].repeats:
@@ -84,8 +87,9 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
     first = (confirmed or group)[0]
     symptom = first.symptom
     # A declared effect that happens twice or disappears is a bug, whichever faults have caused that. So is a program
-    # that only a restart repairs.
-    is_proven = confirmed or symptom.kind == "stuck" or (symptom.is_traced and not symptom.may_heal)
+    # that only a restart repairs. But through a shared file, another instance may have done either.
+    is_evident = symptom.kind == "stuck" or (symptom.is_traced and not symptom.may_heal)
+    is_proven = confirmed or (is_evident and not (search.shared_file and search.workers > 1))
     return Finding(
         title=symptom.title,
         verdict="fail" if is_proven and not symptom.doubt else "unknown",

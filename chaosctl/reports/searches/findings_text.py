@@ -36,6 +36,7 @@ from chaosctl.support.text import printable
 MAX_OTHER_FAULTS = 3
 MAX_GAPS = 8
 MAX_NAMES = 4
+MAX_REASONS = 4
 
 MAX_COPIED_CHARS = 4000
 
@@ -58,6 +59,8 @@ def render(
     lines += ["", *_table(tried_rows(exploration))] if exploration.requests else []
     for heading, sentences in sections(exploration, show_all=show_all):
         lines += ["", heading, *_wrap_indented(sentences, width)]
+    if exploration.resume_command:
+        lines += ["", f"Go on with: {printable(exploration.resume_command, MAX_COPIED_CHARS)}"]
     return "\n".join([*lines, "", printable(str(folder))])
 
 
@@ -74,6 +77,7 @@ def summary(exploration: ApplicationExploration) -> Iterator[str]:
     requests = count_text(len(exploration.requests), "request")
     workers = f", on {exploration.workers} instances" if exploration.workers > 1 else ""
     yield f"chaosctl ran {exploration.tried} of {trials} for {requests} in {exploration.wall_s:.0f} s{workers}."
+    yield from _other_trials(exploration)
     if any(exploration.endings.values()):
         yield "Endings: {}.".format(", ".join(f"{name} {count}" for name, count in exploration.endings.items()))
 
@@ -120,6 +124,15 @@ def sections(exploration: ApplicationExploration, *, show_all: bool) -> list[tup
         ("Not compared", not_compared),
     ]
     return [(heading, sentences) for heading, sentences in everything if sentences]
+
+
+def _other_trials(exploration: ApplicationExploration) -> Iterator[str]:
+    """Account for each trial of the plan that was not tried."""
+    reasons = sorted(exploration.not_tried.items(), key=lambda item: -len(item[1]))
+    sentences = (f"{count_text(len(names), 'trial')} {reason}." for reason, names in reasons[:MAX_REASONS])
+    yield from (sentence for sentence in sentences if sentence not in exploration.why)
+    if rest := sum(len(names) for _, names in reasons[MAX_REASONS:]):
+        yield f"{count_text(rest, 'trial')} had other reasons: see not_tried in explore.json."
 
 
 def _table(rows: Sequence[Sequence[str]]) -> list[str]:

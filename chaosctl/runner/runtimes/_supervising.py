@@ -35,12 +35,12 @@ from chaosctl.node.host import SETTINGS_VARIABLE, Settings
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
+from chaosctl.services.linux.process_tree import PR_SET_PDEATHSIG
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError
 
-PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
-"""Options of prctl(2)."""
+"""An option of prctl(2)."""
 
 READ_BYTES = 1 << 16
 

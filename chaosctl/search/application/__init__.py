@@ -1,12 +1,11 @@
 """Explores an application in three steps, of which only the middle one touches a running program.
 
 plan    the warm-up -> a list of trials               `plan.py`
-run     instances take trials, and record them        `search.py`, `instances.py`, `runner/trials/`
+run     instances take trials, and record them        `search.py`, `instances.py`, `resume.py`, `runner/trials/`
 judge   the recordings -> findings and a verdict      `analysis/trials/`
 """
 
 import os
-import shutil
 import signal
 import threading
 from collections.abc import Collection, Iterator, Sequence
@@ -22,21 +21,22 @@ from chaosctl.analysis.history.files.exploration import (
     Finding,
     PlannedTrial,
     Search,
-    SearchRun,
 )
-from chaosctl.analysis.history.files.folder import LATEST_LINK, VERDICT_FILE, safe_join, write_json, write_text
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.folder import VERDICT_FILE, safe_join, write_json, write_text
 from chaosctl.analysis.history.files.stored_run import read_results, read_run
 from chaosctl.analysis.trials.exploration import judge_exploration
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import ExpectTable, Experiment
 from chaosctl.experiment.trial_file import trial_file
 from chaosctl.search.application.instances import Cluster, job_for
+from chaosctl.search.application.resume import SavedSearch
 from chaosctl.search.application.search import TRIES, Progress, Searcher
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support import masking
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import ExitCode, RunError, require_linux
-from chaosctl.support.text import safe_name
+from chaosctl.support.text import safe_name, shell_argument
 
 
 def explore_application(
@@ -58,24 +58,26 @@ def explore_application(
             cluster.require_files(job)
         else:
             require_linux()
-        searcher = Searcher(job, experiment, options, progress, cluster)
-        searcher.run(stack.enter_context(_noting_signals()))
-        search, folder, runs = searcher.record, searcher.folder, searcher.runs()
-        if folder is None or not runs:
-            raise KeyboardInterrupt if search.is_interrupted else RunError("no instance has returned its recording.")
-
-        search.runs = _gather_runs(folder, runs)
-        search.file = os.path.relpath(file.parent.resolve() / file.name, folder.resolve())
+        saved = stack.enter_context(closing(SavedSearch(file, experiment, options)))
+        if options.resumes and not saved.open_newest(results):
+            progress.say("No earlier search has come as far as its plan, so a new one begins.")
+        search = saved.record
         search.expect_overrides = masking.mask([each for each in overrides if each.startswith("expect.")])
         search.expect_overrides.append(f'expect.verdict="{experiment.expect.verdict}"')  # No instance records it.
-        write_json(folder / SEARCH_FILE, search)
+        search.resume_command, search.tests = _resume_command(file, overrides, options, results), {}
+        searcher = Searcher(job, experiment, options, progress, cluster, saved=saved)
+        searcher.run(stack.enter_context(noting_signals()))
+        if (folder := saved.folder) is None:
+            raise KeyboardInterrupt if search.is_interrupted else RunError("no instance has returned its recording.")
+
+        saved.save(search)
         exploration = check_exploration(folder, search, experiment.expect)
         for finding in exploration.findings:
             if trial := searcher.confirmed().get(finding.faults[0]):
                 test = _test_path(finding, folder, taken=search.tests.values())
                 _write_test(test, finding, trial, file, overrides, experiment.name)
                 search.tests[trial.name] = finding.file = str(test)
-        write_json(folder / SEARCH_FILE, search)
+        saved.save(search)
         save_exploration(exploration)
     return exploration
 
@@ -92,21 +94,20 @@ def save_exploration(exploration: ApplicationExploration) -> None:
     folder = Path(exploration.folder)
     write_json(folder / EXPLORATION_FILE, exploration)
     verdict, _metrics = read_results(folder)
-    if verdict:
-        of_search = replace(
-            verdict,
-            verdict=Verdict(exploration.verdict),
-            expected=Verdict(exploration.expected),
-            as_expected=exploration.exit_code == ExitCode.PASSED,
-            exit_code=exploration.exit_code,
-            why=exploration.why,
-            reasons=exploration.gaps,
-        )
-        write_json(folder / VERDICT_FILE, of_search)
+    of_search = replace(
+        verdict or VerdictDocument(verdict=Verdict.UNKNOWN),  # That instance may have been killed.
+        verdict=Verdict(exploration.verdict),
+        expected=Verdict(exploration.expected),
+        as_expected=exploration.exit_code == ExitCode.PASSED,
+        exit_code=exploration.exit_code,
+        why=exploration.why,
+        reasons=exploration.gaps,
+    )
+    write_json(folder / VERDICT_FILE, of_search)
 
 
 @contextmanager
-def _noting_signals() -> Iterator[threading.Event]:
+def noting_signals() -> Iterator[threading.Event]:
     """Turn Ctrl-C and SIGTERM into an event. An exception could lose a report, and a second one all suspects."""
     event = threading.Event()
 
@@ -123,23 +124,20 @@ def _noting_signals() -> Iterator[threading.Event]:
             signal.signal(number, handler)
 
 
-def _gather_runs(folder: Path, runs: dict[Path, bool]) -> list[SearchRun]:
-    """Return the `runs` of a search, whose values say whether they repeat suspects. Remove all others.
-
-    The run in `folder` has the others inside. If it does not count, the first one that does takes its place.
-    """
-    inside = folder / folder.parent.name
-    first = folder if folder in runs else next(iter(runs))
-    (inside / LATEST_LINK).unlink(missing_ok=True)
-    if first != folder:
-        for path in set(folder.iterdir()) - {inside}:
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
-        for path in first.iterdir():
-            path.rename(folder / path.name)
-    for path in set(inside.glob("*Z-*")) - (runs.keys() - {first}):
-        shutil.rmtree(path, ignore_errors=True)
-    others = [SearchRun(path=[inside.name, path.name], repeats=runs[path]) for path in runs if path != first]
-    return [SearchRun(path=[], repeats=runs[first]), *others]
+def _resume_command(file: Path, overrides: Sequence[str], options: ExploreOptions, results: Path) -> str:
+    """Return the command that runs the rest of this search, without its limits."""
+    words: list[object] = ["chaosctl", "explore", file, "--resume", *["--thorough"] * options.is_thorough]
+    values = [
+        *(("--only", text) for text in options.only),
+        *(("--set", override) for override in masking.mask(list(overrides))),
+        ("--occurrences", options.max_occurrences != ExploreOptions.max_occurrences and options.max_occurrences),
+        ("--workers", options.workers),
+        ("--dask", options.dask),
+        ("--results", results != Path("results") and results),
+    ]
+    for option, value in values:
+        words += [option, value] if value else []
+    return " ".join(map(shell_argument, words))
 
 
 def _test_path(finding: Finding, folder: Path, taken: Collection[str]) -> Path:

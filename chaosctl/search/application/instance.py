@@ -5,10 +5,12 @@ It reads one line of JSON for each order, and writes one for each report:
     search      Job                                       Try          Try         Finish
     instance         Started, Waiting ..., Up, Up             Done ...     Done
 
-The end of its input interrupts it. So no instance outlives its search, even after `kill -9`.
+It also writes an empty line every second, its *pulse*, without which it counts as frozen.
+The end of its input interrupts it. So an instance ends with its search, even after `kill -9`.
 """
 
 import io
+import math
 import os
 import queue
 import shutil
@@ -16,6 +18,7 @@ import signal
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
 from hashlib import sha256
@@ -42,7 +45,9 @@ from chaosctl.runner.planning import load_plan, plan_of
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.trials.driver import QueuedTrial
-from chaosctl.search.application.sharing import why_not_twice
+from chaosctl.search.application.resume import mark_as_running
+from chaosctl.search.application.sharing import Shares, SharingWatcher, places_of
+from chaosctl.services.linux.process_tree import signal_tree, wake_when_orphaned
 from chaosctl.support import progress
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError, MissingRequirement, RunError, require_linux
@@ -50,6 +55,19 @@ from chaosctl.support.registry import load as load_class
 
 MAX_EXTRA_EXITS = 2
 """A program may exit a few times until its server is up. One that cannot get its port exits again and again."""
+
+PULSE_S = 1.0
+
+MAX_WARM_UP_S = 3600.0
+MIN_TRIAL_LIMIT_S = 300.0
+MAX_WAITS_PER_TRIAL = 20
+"""A trial hangs if it takes so many times the longest wait of its file. The pulse stops then."""
+
+LAST_READINGS_S = 20.0
+"""After an interruption, trials that count only with the last readings get this long for them."""
+
+END_TIMEOUT_S = 40.0
+"""An interrupted run that has not ended by then is killed. Its supervisor cleans up."""
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -66,6 +84,8 @@ class Job(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     results: str = ""
     is_temporary: bool = False
     """Whether `results` is of no use without the process that has sent the job."""
+    is_alone: bool = False
+    """Whether no other instance will run beside it."""
 
 
 class Try(msgspec.Struct, frozen=True, tag=True):
@@ -95,18 +115,13 @@ class Waiting(msgspec.Struct, frozen=True, tag=True):
 class Up(msgspec.Struct, frozen=True, tag=True):
     """Report: the scenario has passed once. With `warm_up`, the instance is ready for trials."""
 
-    why_not_twice: str
     exit_count: int
     """How often its programs have ended by themselves."""
     warm_up: WarmUp | None = None
 
     def is_like(self, other: "Up") -> bool:
         """Return whether this instance works like another one, as far as it has come."""
-
-        def outline(warm_up: WarmUp) -> list[object]:
-            return [(request.name, request.status) for request in warm_up.requests if not request.is_safe]
-
-        has_same_requests = not (self.warm_up and other.warm_up) or outline(self.warm_up) == outline(other.warm_up)
+        has_same_requests = not (self.warm_up and other.warm_up) or self.warm_up.outline == other.warm_up.outline
         return has_same_requests and self.exit_count <= other.exit_count + MAX_EXTRA_EXITS
 
 
@@ -115,10 +130,8 @@ class Done(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
     suspect: Suspect | None
     is_serialized: bool
-    is_broken: bool
-    known_causes: set[str]
-    why_not_twice: str
-    """Only for a suspect: a program may write a file only after a fault."""
+    is_broken: bool = False
+    known_causes: set[str] = set()
 
 
 class Failed(msgspec.Struct, frozen=True, tag=True):
@@ -137,7 +150,7 @@ class Failed(msgspec.Struct, frozen=True, tag=True):
 
 
 Order = Try | Finish
-Report = Started | Waiting | Up | Done | Failed
+Report = Started | Waiting | Up | Shares | Done | Failed
 
 
 def file_digest(file: Path) -> str:
@@ -146,6 +159,7 @@ def file_digest(file: Path) -> str:
 
 def main() -> None:
     parent = os.getppid()
+    wake_when_orphaned()
     orders = io.FileIO(sys.stdin.fileno(), closefd=False)  # A thread that holds a buffer would block the exit.
     if not (line := orders.readline()).endswith(b"\n"):
         return
@@ -163,8 +177,11 @@ def main() -> None:
         threading.Thread(target=link.read_orders, args=(orders,), daemon=True).start()
         with converting_errors():
             require_linux()
+            signal.signal(signal.SIGCONT, link.on_sigcont)
+            threading.Thread(target=link.send_pulse, daemon=True).start()
             plan = _plan(job)
             if job.task == "trials":
+                link.prepare(plan, is_alone=job.is_alone)
                 with progress.reported_to(link.say):
                     run_on_processes(plan, Path(job.results), link.watch, queue=link)
             elif job.task == "run":
@@ -198,11 +215,41 @@ class _Link:
         self.has_run = False
         self._reports = reports
         self._orders: queue.SimpleQueue[Order] = queue.SimpleQueue()
-        self._since_s = time.time()  # When the instance, or its latest trial, began.
+        self._pulses_s = deque([time.monotonic()], maxlen=2)
+        self._sending = threading.Lock()
+        self._sharing: SharingWatcher | None = None
+        self._due_s = math.inf  # When its current step must be over.
+        self._owes_last_readings = False
+
+    def prepare(self, plan: Plan, *, is_alone: bool) -> None:
+        """Call it before the programs start."""
+        experiment = plan.experiment
+        waits_s = plan.recovery_timeout_s, experiment.workload.timeout, experiment.settle, experiment.expect.deadline
+        self._trial_limit_s = max(MIN_TRIAL_LIMIT_S, MAX_WAITS_PER_TRIAL * max(filter(None, waits_s)))
+        self._due_s = time.monotonic() + MAX_WARM_UP_S + self._trial_limit_s
+        # Containers have their own network, and copies of the project's files.
+        if not (is_alone or experiment.system.compose):
+            self._sharing = SharingWatcher(places_of(experiment))
 
     def send(self, report: Report) -> None:
-        data = memoryview(msgspec.json.encode(report) + b"\n")
-        with suppress(BrokenPipeError):  # The search is gone, and `read_orders` ends the run.
+        self._write_line(msgspec.json.encode(report))
+
+    def send_pulse(self) -> None:
+        """It has a thread, because a busy run is not frozen."""
+        while True:
+            self._pulses_s.append(time.monotonic())
+            if time.monotonic() < self._due_s and not _has_stopped_child():
+                self._write_line(b"")
+            time.sleep(PULSE_S)
+
+    def on_sigcont(self, _number: int, _frame: object) -> None:
+        """End after a freeze. It has held the traffic, which is a fault that no trial or sample must have."""
+        if time.monotonic() - self._pulses_s[0] > 3 * PULSE_S:  # The latest pulse may be from after the freeze.
+            signal.raise_signal(signal.SIGTERM)
+
+    def _write_line(self, line: bytes) -> None:
+        data = memoryview(line + b"\n")
+        with self._sending, suppress(BrokenPipeError):  # The search is gone, and `read_orders` ends the run.
             while data:
                 data = data[self._reports.write(data) :]
 
@@ -210,11 +257,19 @@ class _Link:
         for line in lines:
             with suppress(msgspec.DecodeError):  # The search was killed in the middle of a line.
                 self._orders.put(msgspec.json.decode(line, type=Order))
+        if _has_stopped_child():
+            signal_tree(os.getpid(), signal.SIGCONT)
+        elif self._owes_last_readings:
+            self._orders.put(Finish())
+            time.sleep(LAST_READINGS_S)
         os.kill(os.getpid(), signal.SIGTERM)
+        time.sleep(END_TIMEOUT_S)
+        os.kill(os.getpid(), signal.SIGKILL)
 
     async def watch(self, conductor: Conductor) -> None:
         self._conductor, self.has_run = conductor, True
         self._folder = conductor.members.data_directory(conductor.plan.subject.nodes[0]).parents[2]
+        mark_as_running(self._folder)
         self.send(Started(str(self._folder)))
         starting = None
         while not conductor.journal.has_begun:
@@ -231,28 +286,43 @@ class _Link:
         self._warm_up = warm_up
         problems = self._conductor.journal.problems
         exit_count = sum(count for (_node, problem), count in problems.items() if problem == Died.event_name())
-        self.send(Up(self._why_not_twice(), exit_count, warm_up))
+        self._report_sharing(must_scan=warm_up is None)
+        self.send(Up(exit_count, warm_up))
 
     async def take(self) -> QueuedTrial | None:
+        self._due_s = math.inf
         order = await trio.to_thread.run_sync(self._orders.get, abandon_on_cancel=True)
+        self._due_s = time.monotonic() + self._trial_limit_s
         if isinstance(order, Finish):
+            self._report_sharing(must_scan=True)
             return None
-        self._since_s = time.time()
         fault_class: type[FaultTable] = load_class(FAULTS[order.fault["kind"]])
         return QueuedTrial(fault_class.model_validate(order.fault | {"name": order.name}), order.known_causes)
 
     def done(self, queued: QueuedTrial, judgement: Judgement, *, is_broken: bool) -> None:
         assert self._warm_up, "trials follow the warm-up"
         suspect = open_suspect(judgement, self._warm_up, self._conductor.plan.experiment.expect.accept)
+        self._owes_last_readings = self._warm_up.needs_last_readings
+        self._conductor.journal.recorder.flush()  # From now on, the trial survives a kill.
+        self._report_sharing(must_scan=is_broken)
         self.send(
             Done(
                 suspect=suspect,
                 is_serialized=judgement.trial.is_serialized,
                 is_broken=is_broken,
                 known_causes=queued.known_causes,
-                why_not_twice=self._why_not_twice() if suspect else "",
             )
         )
 
-    def _why_not_twice(self) -> str:
-        return why_not_twice(self._conductor.plan.experiment, self._folder, self._since_s)
+    def _report_sharing(self, *, must_scan: bool) -> None:
+        if self._sharing and (shares := self._sharing.look(self._folder, must_scan=must_scan)):
+            self.send(shares)
+            if shares.why_not_twice:  # It will have no more company.
+                self._sharing = None
+
+
+def _has_stopped_child() -> bool:
+    """Return whether the supervisor or a scenario is frozen. No fault pauses those."""
+    with suppress(ChildProcessError):
+        return os.waitid(os.P_ALL, 0, os.WSTOPPED | os.WNOHANG | os.WNOWAIT) is not None
+    return False

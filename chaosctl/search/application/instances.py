@@ -24,8 +24,10 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.folder import LATEST_LINK, create_run_folder
-from chaosctl.search.application.instance import Failed, Job, Order, Report, Started, Waiting, file_digest
+from chaosctl.runner.runtimes.supervisor import EXIT_TIMEOUT_S
+from chaosctl.search.application.instance import PULSE_S, Failed, Job, Order, Report, Started, Waiting, file_digest
 from chaosctl.search.pool.dask import WORKER_TIMEOUT_S, connect
+from chaosctl.services.linux.process_tree import kill_and_clear
 from chaosctl.services.linux.programs import python_command
 from chaosctl.support import masking
 from chaosctl.support.errors import BadInput, RunError
@@ -34,8 +36,9 @@ POLL_S = 0.05
 PENDING_POLL_S = 0.5
 """For a job that has no worker yet. There may be hundreds."""
 
-END_TIMEOUT_S = 120.0
-"""An instance that is still there this long after its interruption is killed. Its supervisor then cleans up."""
+MAX_MISSED_PULSES = 10
+MAX_PULSES_TO_START = 60
+"""Before its first pulse, an instance imports its modules."""
 
 HEARTBEAT_S = 2.0
 MAX_SILENCE_S = 20.0
@@ -51,7 +54,7 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
 
     failure: Failed | None = None
     is_killed: bool = False
-    """Whether the failure says nothing about the application. The recording is lost then."""
+    """Whether the failure says nothing about the application. A cluster returns no recording then."""
     folder: str = ""
     archive: bytes = b""
     """From a cluster: the content of that folder."""
@@ -78,14 +81,17 @@ def job_for(file: Path, overrides: list[str], **fields: Any) -> Job:
 
 
 class LocalInstance:
-    """A process on this machine."""
+    """A process on this machine. It is killed if it freezes."""
 
     def __init__(self, job: Job, listener: Listener) -> None:
         command = python_command("chaosctl.search.application.instance")
         # In a session of its own, because a terminal's Ctrl-C is for the search.
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
-        self._killer = threading.Timer(END_TIMEOUT_S, self._process.kill)
-        self._killer.daemon = True
+        self._pulses_left = MAX_PULSES_TO_START
+        self._is_frozen = False
+        self._has_ended = threading.Event()
+        self._watchdog = threading.Thread(target=self._kill_if_frozen, daemon=True)
+        self._watchdog.start()
         self.send(job)
         listener(Waiting("starting"))
         threading.Thread(target=self._listen, args=(listener,), daemon=True).start()
@@ -97,20 +103,27 @@ class LocalInstance:
             self._process.stdin.flush()
 
     def interrupt(self) -> None:
-        self._close_input()
-        with suppress(RuntimeError):  # It runs already.
-            self._killer.start()
-
-    def _close_input(self) -> None:
+        self._pulses_left = min(self._pulses_left, MAX_MISSED_PULSES)
         assert self._process.stdin, "it is a pipe"
         with suppress(OSError):
             self._process.stdin.close()
+
+    def _kill_if_frozen(self) -> None:
+        # It counts turns and reads no clock, because the search itself may have been stopped, as by Ctrl-Z.
+        while not (self._is_frozen or self._has_ended.wait(PULSE_S)):
+            self._pulses_left -= 1
+            if self._pulses_left <= 0 and self._process.poll() is None:
+                self._is_frozen = True
+                kill_and_clear(self._process.pid, EXIT_TIMEOUT_S)
 
     def _listen(self, listener: Listener) -> None:
         assert self._process.stdout, "it is a pipe"
         failure, folder = None, ""
         with self._process.stdout as lines:
             for line in lines:
+                self._pulses_left = MAX_MISSED_PULSES
+                if line == b"\n":
+                    continue
                 try:
                     report = msgspec.json.decode(line, type=Report)
                 except msgspec.DecodeError as error:  # The search must not wait for a report that it cannot read.
@@ -120,9 +133,11 @@ class LocalInstance:
                 failure = failure or (report if isinstance(report, Failed) else None)
                 listener(report)
         if status := self._process.wait():
-            failure = Failed(f"the process that ran the application ended with status {status}.")
-        self._killer.cancel()
-        self._close_input()
+            how = "was frozen" if self._is_frozen else f"ended with status {status}"
+            failure = Failed(f"the process that ran the application {how}.")
+        self._has_ended.set()
+        self._watchdog.join()
+        self.interrupt()
         listener(Ended(failure, bool(status), folder))
 
 

@@ -6,8 +6,9 @@
 
 Each instance takes its own samples, so each run can be judged by itself. This module decides no verdict.
 
-An instance is *lost* if it is killed, fails, or may have been disturbed by another one. Its recording then does not
-count, and its trials wait again. The search ends, because only a few instances may fail.
+An instance is *lost* if it is killed, freezes or fails. Its finished trials still count, and only the one that it was
+running waits again. So do those that another instance may have *disturbed*, through a file or a port. The search ends,
+because only a few instances may fail without a result.
 """
 
 import queue
@@ -22,15 +23,18 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.files.exploration import PlannedTrial, Search
+from chaosctl.analysis.history.files.exploration import PlannedTrial, Search, SearchRun
+from chaosctl.analysis.history.files.folder import safe_join
 from chaosctl.analysis.history.trials import KnownRequest, WarmUp, route_of
-from chaosctl.analysis.trials.causes import Suspect, group_by_cause
+from chaosctl.analysis.trials.causes import Suspect, group_by_cause, open_suspect
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.search.application.capacity import Capacity
 from chaosctl.search.application.instance import Done, Failed, Finish, Job, Report, Started, Try, Up, Waiting
 from chaosctl.search.application.instances import Cluster, Ended, Instance, LocalInstance, unpack
 from chaosctl.search.application.plan import default_plan, thorough_additions
+from chaosctl.search.application.resume import SavedSearch
+from chaosctl.search.application.sharing import Shares
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
@@ -42,12 +46,15 @@ MAX_REPEATED_SUSPECTS = 2
 """For each cause."""
 
 MAX_FAILURES = 5
-"""After so many failed instances, no new one starts. Those that repeat suspects are counted apart."""
+"""After so many instances have failed without a result, no new one starts. Those for suspects are counted apart."""
 
 MIN_TRIALS_PER_INSTANCE = 5
 
 ENOUGH_MINUTES = 5
 """A default search that has several causes ends after this time."""
+
+OVERTIME_S = 60
+"""A trial that still runs this long after `--time` is given up."""
 
 LOG_INTERVAL_S = 20
 """Progress is printed this often, for logs without a terminal."""
@@ -78,12 +85,13 @@ class _Worker:
     is_warm: bool = False  # Its warm-up is over, and was like that from which the plan was made.
     had_company: bool = False
     is_leaving: bool = False
-    is_lost: bool = False
+    is_disturbed: bool = False
     has_ended: bool = False
     failure: Failed | None = None
     trial: PlannedTrial | None = None
     since_s: float = field(default_factory=time.monotonic)  # When it was started, or got its trial.
     done: list[tuple[PlannedTrial, Done]] = field(default_factory=list)
+    done_s: dict[str, float] = field(default_factory=dict)  # When each of those ended.
 
     def give(self, trial: PlannedTrial, known_causes: set[str]) -> None:
         self.trial, self.since_s, self.activity = trial, time.monotonic(), ""
@@ -101,13 +109,21 @@ class _Worker:
 
 
 class Searcher:
-    """Runs one search. `record`, `folder` and `runs` are valid afterwards, also if it was interrupted."""
+    """Runs what is left of a search. Its `record` is up to date afterwards, also if it was interrupted."""
 
     def __init__(
-        self, job: Job, experiment: Experiment, options: ExploreOptions, progress: Progress, cluster: Cluster | None
+        self,
+        job: Job,
+        experiment: Experiment,
+        options: ExploreOptions,
+        progress: Progress,
+        cluster: Cluster | None,
+        *,
+        saved: SavedSearch,
     ) -> None:
-        self.record = Search(experiment=experiment.name)
-        self.folder: Path | None = None
+        self._saved = saved
+        self.record = record = saved.record
+        self._earlier = replace(record)  # As an earlier command has left it.
         self._job, self._options, self._progress, self._cluster = job, options, progress, cluster
         self._accept = experiment.expect.accept
         self._capacity = None if options.workers or cluster else Capacity()
@@ -115,11 +131,19 @@ class Searcher:
         self._reports: queue.SimpleQueue[tuple[_Worker, Report | Ended]] = queue.SimpleQueue()
         self._workers: list[_Worker] = []
         self._model: Up | None = None  # The report from which the plan was made.
+        self._planned_s = 0.0
         self._runs_twice = False  # Whether two instances have been seen to work side by side.
         self._durations_s: list[float] = []
         self._start_s = self._logged_s = time.monotonic()
         self._first_trial_s: float | None = None
         self._warm_up_s = 0.0
+        for run in record.runs:
+            folder = saved.folder and safe_join(saved.folder, *run.path)
+            worker = _Worker(run.repeats, folder, is_disturbed=run.is_disturbed, has_ended=True)
+            worker.done = self._recorded(run)
+            self._workers.append(worker)
+        self._earlier_count = len(self._results())
+        record.why_not_repeated = ""
 
     def run(self, interruption: threading.Event) -> None:
         """Raises the error of an instance if the application fails without faults, or if all instances are lost."""
@@ -128,24 +152,67 @@ class Searcher:
             while not interruption.is_set() and self._take_turn():
                 self._handle_reports()
         finally:
-            if interruption.is_set():
-                self.record.is_interrupted, self.record.why_not_repeated = True, "interrupted"
-                self.record.why_stopped = "the search was interrupted"
+            self.record.is_interrupted = interruption.is_set()
             for worker in self._present():
                 worker.dismiss(is_urgent=True)
             while self._present():
+                self._progress.show("Stopping the application.")
                 self._handle_reports()
-        self.record.wall_s = time.monotonic() - self._start_s
+        self._conclude()
+
+    def _conclude(self) -> None:
+        self._update_record()
+        if self.record.is_interrupted:
+            _mark_interrupted(self.record)
+            return
         failures = [worker.failure for worker in self._workers if worker.failure]
-        if failures and not self.runs() and not self.record.is_interrupted:
+        if failures and not (self._model and (self._results() or not self._has_given_up(repeats=False))):
             raise failures[-1].as_exception()
+        if self.record.shared_file and self.record.workers > 1:
+            self._remark(f"The instances shared {self.record.shared_file}, so any suspect was repeated alone.")
+        if len(self._results()) == len(self.record.plan) and not self._suspects_to_repeat():
+            self.record.resume_command = ""
 
-    # The state of the search follows from the instances that are not lost.
+    # What is saved.
 
-    def runs(self) -> dict[Path, bool]:
-        """Return the folders that count, each with whether it only repeats suspects."""
-        kept = [worker for worker in self._workers if not worker.is_lost and worker.folder]
-        return {each.folder: each.repeats for each in [one for one in kept if one.done] or kept[:1] if each.folder}
+    def _update_record(self) -> None:
+        """The first run stays even without a trial, because the others are inside its folder."""
+        started = [worker for worker in self._workers if worker.folder]
+        first = [worker for worker in started if worker.folder == self._saved.folder]
+        telling = [worker for worker in started if worker.done] or [each for each in started if each.is_warm][-1:]
+        self.record.runs = list(map(self._entry_of, dict.fromkeys(first + telling)))
+        self.record.wall_s = self._earlier.wall_s + time.monotonic() - self._start_s
+
+    def _save(self) -> None:
+        """Save the search as `kill -9` would leave it. Before its plan, a resumed one may still be refused."""
+        if self._model:
+            self._update_record()
+            _mark_interrupted(record := replace(self.record))
+            self._saved.save(record)
+
+    def _entry_of(self, worker: _Worker) -> SearchRun:
+        assert worker.folder, "it has started"
+        return SearchRun(
+            path=[] if worker.folder == self._saved.folder else list(worker.folder.parts[-2:]),
+            repeats=worker.repeats,
+            trials=[trial.name for trial, _ in worker.done],
+            is_disturbed=worker.is_disturbed,
+        )
+
+    def _recorded(self, run: SearchRun) -> list[tuple[PlannedTrial, Done]]:
+        """Return the results of an instance that has ended, as far as the judge will count them."""
+        warm_up, judgements = self._saved.read_trials(run)
+        results = []
+        for trial in self.record.plan:
+            if judgement := judgements.get(trial.name):
+                suspect = open_suspect(judgement, warm_up, self._accept)
+                results.append((trial, Done(suspect=suspect, is_serialized=judgement.trial.is_serialized)))
+        return results
+
+    def _keep_recorded(self, worker: _Worker) -> None:
+        worker.done = self._recorded(self._entry_of(worker)) if worker.done and worker.folder else []
+
+    # The state of the search follows from its instances.
 
     def confirmed(self) -> dict[str, PlannedTrial]:
         """Return the trials that went wrong again on new servers, by name."""
@@ -160,11 +227,14 @@ class Searcher:
     def _failed(self, *, repeats: bool) -> list[_Worker]:
         return [worker for worker in self._workers if worker.failure and worker.repeats == repeats]
 
-    def _results(self, *, repeats: bool = False) -> list[tuple[PlannedTrial, Done]]:
-        return [each for one in self._workers if one.repeats == repeats and not one.is_lost for each in one.done]
+    def _has_given_up(self, *, repeats: bool) -> bool:
+        return sum(not worker.done for worker in self._failed(repeats=repeats)) >= MAX_FAILURES
 
-    def _suspects(self, worker: _Worker | None = None) -> list[Suspect]:
-        suspects = (done.suspect for _, done in (worker.done if worker else self._results()))
+    def _results(self, *, repeats: bool = False) -> list[tuple[PlannedTrial, Done]]:
+        return [each for one in self._workers if one.repeats == repeats for each in one.done]
+
+    def _suspects(self) -> list[Suspect]:
+        suspects = (done.suspect for _, done in self._results())
         return [suspect for suspect in suspects if suspect and not suspect.symptom.is_question]
 
     def _taken(self, *, repeats: bool = False) -> set[str]:
@@ -178,6 +248,14 @@ class Searcher:
         taken = self._taken()
         return [trial for trial in self.record.plan if trial.name not in taken]
 
+    def _allowed_count(self) -> int | None:
+        """Return how many more trials `--limit` allows."""
+        limit = self._options.limit
+        return None if limit is None else max(0, limit + self._earlier_count - len(self._taken()))
+
+    def _elapsed_s(self) -> float:
+        return time.monotonic() - self._first_trial_s if self._first_trial_s else -1
+
     # Reports.
 
     def _handle_reports(self) -> None:
@@ -190,26 +268,42 @@ class Searcher:
         match report:
             case Started(folder) if not self._cluster:
                 results = Path(self._job.results)  # Reports name it as the user did.
-                worker.folder = results / Path(folder).resolve().relative_to(results.resolve())
+                self._saw_folder(worker, results / Path(folder).resolve().relative_to(results.resolve()))
             case Waiting(activity):
                 worker.activity = activity
             case Up():
                 worker.up = report
-            case Done() if not worker.is_lost:
+            case Shares():
+                self._saw_sharing(report)
+            case Done() if not worker.is_disturbed:
                 self._saw_done(worker, report)
             case Ended():
                 worker.has_ended = True
-                report = unpack(report, self.folder or Path(self._job.results), self.record.experiment)
-                worker.folder = worker.folder or (Path(report.folder) if report.folder else None)
+                report = unpack(report, self._saved.folder or Path(self._job.results), self.record.experiment)
+                if report.folder and not worker.folder:
+                    self._saw_folder(worker, Path(report.folder))
                 self._saw_end(worker, report)
-        self.folder = self.folder or worker.folder
-        if isinstance(report, Up | Done) and report.why_not_twice and not worker.is_lost:
-            self._hold_back(report.why_not_twice, None)
+        if not isinstance(report, Waiting):
+            self._save()
+
+    def _saw_folder(self, worker: _Worker, folder: Path) -> None:
+        worker.folder = folder
+        if not self._saved.folder:
+            self._saved.claim(folder)
+
+    def _saw_sharing(self, shares: Shares) -> None:
+        since_s = time.monotonic() - shares.within_s
+        self.record.shared_file = self.record.shared_file or shares.file
+        if shares.why_not_twice:
+            self._hold_back(shares.why_not_twice, self._workers, since_s)
+        else:
+            self._take_back([worker for worker in self._workers if worker.repeats], since_s)
 
     def _saw_done(self, worker: _Worker, done: Done) -> None:
         trial, worker.trial = worker.trial, None
         assert trial, "only a trial has a result"
         worker.done.append((trial, done))
+        worker.done_s[trial.name] = time.monotonic()
         worker.activity = ""
         worker.is_leaving |= done.is_broken
         if worker.repeats:
@@ -218,7 +312,7 @@ class Searcher:
                 self._progress.say(printable(f"{label}: {done.suspect.symptom.title}"))
             return
         self._durations_s.append(time.monotonic() - worker.since_s)
-        self.record.search_s = time.monotonic() - (self._first_trial_s or 0)
+        self.record.search_s = self._earlier.search_s + self._elapsed_s()
         plan = self.record.plan
         if done.is_serialized and trial.fallback and all(each.name != trial.fallback.name for each in plan):
             plan.insert(plan.index(trial) + 1, trial.fallback)
@@ -227,34 +321,50 @@ class Searcher:
             self._progress.say(self._status())
 
     def _saw_end(self, worker: _Worker, ended: Ended) -> None:
-        if worker.is_lost or (worker.is_leaving and not (ended.failure and worker.done)):
-            worker.is_lost |= ended.failure is not None
-            return
+        if ended.failure or worker.is_disturbed or worker.trial or not worker.is_leaving:
+            self._keep_recorded(worker)
+        if not worker.is_disturbed and (not worker.is_leaving or (ended.failure and worker.done_s)):
+            self._saw_failure(worker, ended)
+
+    def _saw_failure(self, worker: _Worker, ended: Ended) -> None:
         worker.failure = failure = ended.failure or Failed("something has interrupted the process that ran it.")
         is_killed = ended.is_killed or not ended.failure
-        # Without its last readings, a run must not add to a pass. But what it has found is not thrown away.
-        worker.is_lost = is_killed or not self._suspects(worker)
         if worker.repeats:
             self.record.why_not_repeated = failure.first_line
         if worker.is_warm or is_killed:
             self._remark(f"An instance of the application was lost: {failure.first_line}.")
         elif worker.had_company:
-            self._hold_back(f"another one did not start: {failure.first_line}", worker)
+            self._blame(worker, f"another one did not start: {failure.first_line}")
         elif not self._model:
             raise failure.as_exception()
 
-    def _hold_back(self, why: str, culprit: _Worker | None) -> None:
-        """Start no further instance. Give up the culprit if others work side by side, or else all that have met."""
-        for worker in [culprit] if culprit and self._runs_twice else self._workers:
-            if worker.had_company:
-                worker.is_lost = True
+    def _blame(self, culprit: _Worker, why: str) -> None:
+        """Give up an instance that did not warm up. Unless others work side by side, it may have disturbed them."""
+        self._hold_back(why, [culprit] if self._runs_twice else self._workers, culprit.since_s)
+
+    def _take_back(self, workers: list[_Worker], since_s: float) -> None:
+        """End those of these instances that had company. Their trials since that time wait again."""
+        for worker in workers:
+            doubtful = {name for name, done_s in worker.done_s.items() if done_s >= since_s}
+            if not worker.had_company or (worker.has_ended and not doubtful):
+                continue
+            worker.is_disturbed = True
+            worker.done = [(trial, done) for trial, done in worker.done if trial.name not in doubtful]
+            if worker.has_ended:
+                self._keep_recorded(worker)
+            else:
                 worker.dismiss(is_urgent=True)
-        if all(worker.is_lost for worker in self._workers):
-            self._model = self._first_trial_s = self.record.first_suspect_s = None
-            self.record.plan, self.record.notes, self.record.workers = [], [], 1
+
+    def _hold_back(self, why: str, workers: list[_Worker], since_s: float) -> None:
+        """Start no further instance, because these may have disturbed each other since that time."""
+        self._take_back(workers, since_s)
+        if self._planned_s >= since_s and not (self._active() or self._results()):  # So was the warm-up of the plan.
+            self._model = None
+            self.record.workers = 1
         if (count := max(1, len(self._active(repeats=False)))) < self._max_workers:
             self._max_workers = count
-            self._remark(f"Only {count_text(count, 'instance')} of the application ran: {why}.")
+            verb = "went on" if self.record.workers > count else "ran"
+            self._remark(f"Only {count_text(count, 'instance')} of the application {verb}: {why}.")
 
     def _remark(self, text: str) -> None:
         if text not in self.record.remarks:
@@ -267,6 +377,7 @@ class Searcher:
         """Give work to the idle instances, and start and end instances. Return whether the search goes on."""
         self._compare_warm_ups()
         self._give_trials()
+        self._end_overdue_trials()
         if self._has_trials() and self._needs_instance():
             self._start_if_possible(repeats=False)
         self._repeat_suspects()
@@ -288,22 +399,31 @@ class Searcher:
                 busy_count = sum(bool(each.trial) for each in self._active(repeats=False))
                 self.record.workers = max(self.record.workers, busy_count)
 
+    def _end_overdue_trials(self) -> None:
+        if self._options.seconds is not None and self._elapsed_s() >= self._options.seconds + OVERTIME_S:
+            for worker in self._active(repeats=False):
+                if worker.trial:
+                    worker.dismiss(is_urgent=True)
+
     def _compare_warm_ups(self) -> None:
         """Make the plan from the warm-up of the oldest instance, and admit those that work like it."""
         for worker in self._active():
             if not self._model and worker is self._active()[0] and worker.up and worker.up.warm_up:
-                self._model, self._warm_up_s = worker.up, time.monotonic() - worker.since_s
                 self._make_plan(worker.up.warm_up)
+                self._model, self._planned_s = worker.up, time.monotonic()
+                self._warm_up_s = self._planned_s - worker.since_s
+                self._save()
             if not (self._model and worker.up) or worker.is_warm:
                 continue
             if worker.had_company and not worker.up.is_like(self._model):
-                self._hold_back("another one does not work like the first, as with a fixed port", worker)
+                self._blame(worker, "another one does not work like the first, as with a fixed port")
                 return
             worker.is_warm = worker.up.warm_up is not None
             self._runs_twice |= sum(each.is_warm for each in self._active()) > 1
 
     def _make_plan(self, warm_up: WarmUp) -> None:
-        options, notes = self._options, self.record.notes
+        self._saved.note_warm_up(warm_up)
+        options, notes = self._options, []
         requests = _select(warm_up.requests, options.only) if options.only else warm_up.requests
         if left_out := [each.name for each in warm_up.requests if each not in requests and not each.is_safe]:
             notes.append(f"Requests that --only leaves out: {join_names(left_out)}.")
@@ -313,9 +433,19 @@ class Searcher:
         further = thorough_additions(warm_up, requests, plan, options.max_occurrences)
         if further and not options.is_thorough:
             notes.append(f"--thorough adds {len(further)} trials: each kind of fault at every message.")
-        self.record.plan = plan = plan + further if options.is_thorough else plan
-        names = {trial.fault["request"] for trial in plan}
-        self._progress.say(f"Running {count_text(len(plan), 'trial')} for {count_text(len(names), 'request')}.")
+        self.record.notes = notes
+        self._adopt(plan + further if options.is_thorough else plan)
+
+    def _adopt(self, plan: list[PlannedTrial]) -> None:
+        """A resumed search keeps its plan, and adds only the commits and races that its first warm-up did not see."""
+        if earlier := self._earlier.plan:
+            known = {"", *(trial.covers for trial in earlier), *(trial.name for trial in earlier)}
+            plan = earlier + [trial for trial in plan if known.isdisjoint([trial.covers, trial.name])]
+            self._remark(f"The search was resumed after {self._earlier_count} of {count_text(len(plan), 'trial')}.")
+        self.record.plan = plan
+        left = self._waiting()
+        names = {trial.fault["request"] for trial in left}
+        self._progress.say(f"Running {count_text(len(left), 'trial')} for {count_text(len(names), 'request')}.")
 
     def _has_trials(self) -> bool:
         """Return whether trials wait or are yet to be planned, and may run. If they may not, note why."""
@@ -325,18 +455,18 @@ class Searcher:
 
     def _reason_to_stop(self) -> str:
         options, failed = self._options, self._failed(repeats=False)
-        elapsed_s = time.monotonic() - self._first_trial_s if self._first_trial_s else -1
-        if options.limit is not None and len(self._taken()) >= options.limit:
+        elapsed_s = self._elapsed_s()
+        if self._allowed_count() == 0:
             return "--limit was reached"
         if options.seconds is not None and elapsed_s >= options.seconds:
             return "--time was over"
-        if len(failed) >= MAX_FAILURES and not self._active(repeats=False):
+        if self._has_given_up(repeats=False) and not self._active(repeats=False):
             return f"{len(failed)} instances of the application failed"
         # The verdict hardly depends on the rest by now. But accepted findings must not keep a search from passing.
         is_default = options.seconds is None and not options.is_thorough and not self._accept
         certain = [suspect for suspect in self._suspects() if not suspect.symptom.doubt]
         if is_default and elapsed_s >= ENOUGH_MINUTES * 60 and len(group_by_cause(certain)) > 1:
-            return f"there were suspects after {ENOUGH_MINUTES} min. Go on with --only, or with --time 1h"
+            return f"there were suspects after {ENOUGH_MINUTES} min"
         return ""
 
     def _next_trial(self, worker: _Worker) -> PlannedTrial | None:
@@ -346,7 +476,7 @@ class Searcher:
         """
         # An instance that is starting could take a fixed port while a program of this one is down.
         may_crash = self._runs_twice or all(each.is_warm or each.activity is None for each in self._active())
-        left = None if self._options.limit is None else self._options.limit - len(self._taken())
+        left = self._allowed_count()
         trials = [trial for trial in self._waiting()[:left] if may_crash or trial.fault["kind"] != "crash"]
         active = self._active(repeats=False)
         is_long_due = self._options.seconds is None and any(each.trial and not each.trial.is_long for each in active)
@@ -364,7 +494,7 @@ class Searcher:
 
     def _repeat_suspects(self) -> None:
         """Repeat one suspect of each cause on an instance that has seen no other faults."""
-        due = self._suspects_to_repeat()
+        due = self._suspects_to_repeat() if self._model else []
         worker = next(iter(self._active(repeats=True)), None)
         # It waits only for instances that run. Another one may wait for its place.
         is_searching = any(each.activity is not None for each in self._active(repeats=False))
@@ -384,6 +514,10 @@ class Searcher:
                 due += [name for name in names if name not in repeated][:1]
         return due
 
+    def _is_kept_apart(self, others: list[_Worker], *, repeats: bool) -> bool:
+        """With a shared file, suspects are repeated alone. And only a whole warm-up shows whether it is read."""
+        return bool(self.record.shared_file) and (repeats or not self._model or any(each.repeats for each in others))
+
     def _may_start_beside(self, others: list[_Worker]) -> bool:
         is_crashing = any(each.trial and each.trial.fault["kind"] == "crash" for each in others)
         is_safe = self._runs_twice or (all(each.up for each in self._active()) and not is_crashing)
@@ -391,14 +525,16 @@ class Searcher:
 
     def _start_if_possible(self, *, repeats: bool) -> None:
         """Start an instance, unless too many have failed or it has to wait for the others."""
-        if len(self._failed(repeats=repeats)) >= MAX_FAILURES:
+        if self._has_given_up(repeats=repeats):
             return
-        if (others := self._present()) and not self._may_start_beside(others):
+        if (others := self._present()) and (
+            self._is_kept_apart(others, repeats=repeats) or not self._may_start_beside(others)
+        ):
             return
         if repeats:
             self._progress.say("Starting new servers, to repeat the suspects there.")
         worker, start = _Worker(repeats), self._cluster.start if self._cluster else LocalInstance
-        job = replace(self._job, results=str(self.folder or self._job.results))
+        job = replace(self._job, results=str(self._saved.folder or self._job.results), is_alone=self._max_workers == 1)
         worker.instance = start(job, lambda report: self._reports.put((worker, report)))
         self._workers.append(worker)
         for each in [*others, worker] if others else ():
@@ -428,6 +564,11 @@ class Searcher:
             self._progress.say(self._status())
         filled = BAR_CHARS * len(self._results()) // max(1, len(self.record.plan))
         self._progress.show(f"[{'#' * filled:{BAR_CHARS}}] {self._status()}")
+
+
+def _mark_interrupted(record: Search) -> None:
+    record.is_interrupted = True
+    record.why_stopped, record.why_not_repeated = "the search was interrupted", "interrupted"
 
 
 def _samples_for(trial: PlannedTrial) -> object:

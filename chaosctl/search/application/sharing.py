@@ -1,19 +1,28 @@
 """Finds what the programs of an instance use, and those of a second instance on this machine would use too.
 
+A file that nobody reads, such as a log, carries nothing from one instance to another. Its time of access tells that:
+with the usual mount option `relatime`, the first read after each write sets it.
+
 It runs in the process of the instance. It cannot see a file that only the program's code names, if that file is outside
-the program's folder and closed again. A fixed port in the ephemeral range shows only when a second instance fails.
+the program's folder and closed again, nor that a program only tests whether a file exists. A fixed port in the
+ephemeral range shows only when a second instance fails.
 """
 
 import os
 import re
+import stat
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 
-from chaosctl.analysis.history.files.folder import LATEST_LINK
+import msgspec
+
+from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE, LATEST_LINK
 from chaosctl.experiment.model import Experiment
 from chaosctl.services.adapter.commands import ABSOLUTE_PATH
+from chaosctl.services.adapter.sqlite_files import written_since
 from chaosctl.services.linux.addresses import EPHEMERAL_RANGE_FILE
 from chaosctl.services.linux.process_tree import descendants
 from chaosctl.support.masking import expand, mask
@@ -24,20 +33,112 @@ MAX_SCANNED_FILES = 30_000
 SKIPPED_FOLDERS = ("__pycache__", "node_modules", "site-packages")
 """They are large, and have code."""
 
+SCAN_SHARE = 0.005
+"""Scans between trials take at most this share of a core."""
+
+MAX_WATCHED_FILES = 1000
+
 LISTENING = "0A"
 """The state of a socket in /proc/net/tcp."""
 
 
-def why_not_twice(experiment: Experiment, run_folder: Path, since_s: float) -> str:
-    """Return why no second instance may run, or "". A file counts if it was written after the time `since_s`."""
-    if experiment.system.compose:  # Containers have their own network, and copies of the project's files.
-        return ""
-    programs = descendants(os.getpid())
-    if port := min(_fixed_ports(programs), default=None):
-        return f"all would listen at port {port}. Use {{port:{port}}} in its place"
-    if file := min(_written_files(experiment, programs, run_folder.resolve(), since_s), default=None):
-        return f"all would share {mask(str(file))}. Put it below {{data}}"
-    return ""
+class Shares(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """Report: another instance would use the same file or port."""
+
+    file: str = ""
+    why_not_twice: str = ""
+    """Empty for a file that is only written."""
+    within_s: float
+    """How long ago that began at most."""
+
+
+class SharingWatcher:
+    """Watches the descendants of this process, and the files in `places` that are written from now on."""
+
+    def __init__(self, places: Iterable[Path]) -> None:
+        self._places = list(places)
+        self._start_s = self._scanned_s = self._looked_s = self._due_s = time.time()
+        self._access_times: dict[str, int] = {}  # Of the written files.
+        self._foreign: set[str] = set()
+
+    def look(self, run_folder: Path, *, must_scan: bool = False) -> Shares | None:
+        """Return what is new. Each call tests the known files, but a scan for others waits until it is due."""
+        since_s, self._looked_s = self._looked_s, time.time()
+        if used := next(filter(self._is_used, self._access_times), None):
+            return _used_file(used, since_s)
+        if not must_scan and time.time() < self._due_s:
+            return None
+        since_s, self._scanned_s, cpu_s = self._scanned_s, time.time(), time.thread_time()
+        shares = self._scan(run_folder, since_s)
+        self._due_s = time.time() + (time.thread_time() - cpu_s) / SCAN_SHARE
+        return shares
+
+    def _scan(self, run_folder: Path, since_s: float) -> Shares | None:
+        programs = descendants(os.getpid())
+        if port := min(_fixed_ports(programs), default=None):
+            why = f"all would listen at port {port}. Use {{port:{port}}} in its place"
+            return Shares(why_not_twice=why, within_s=time.time() - since_s)
+        held = _open_for_writing(programs) - _open_for_writing([os.getpid()])
+        new = self._newly_written(chain(held, *map(files_in, self._places)), f"{run_folder.resolve()}/")
+        if new.keys() - held:  # Those that another process writes are not ours, such as a `tee` of our output.
+            everyone = (int(path.name) for path in Path("/proc").glob("[0-9]*"))
+            self._foreign |= (new.keys() - held) & _open_for_writing(everyone)
+        files = sorted(new.keys() - self._foreign)
+        for file in files:
+            self._access_times[file] = new[file].st_atime_ns
+            if _may_be_read(file, new[file]) or len(self._access_times) > MAX_WATCHED_FILES:
+                return _used_file(file, since_s)
+        return Shares(file=_shown(files[0]), within_s=time.time() - since_s) if files else None
+
+    def _newly_written(self, files: Iterable[str], own_folder: str) -> dict[str, os.stat_result]:
+        new = {}
+        for file in files:
+            if file in self._access_times or file in self._foreign or file.startswith(own_folder):
+                continue
+            with suppress(OSError):
+                status = os.stat(file)
+                if status.st_mtime >= self._start_s and stat.S_ISREG(status.st_mode):
+                    new[file] = status
+        return new
+
+    def _is_used(self, file: str) -> bool:
+        """Return whether a written file was read, replaced or removed since then."""
+        try:
+            return os.stat(file).st_atime_ns != self._access_times[file]
+        except OSError:
+            return True
+
+
+def places_of(experiment: Experiment) -> set[Path]:
+    """Return the files and folders where programs might write."""
+    services = [service for service in experiment.system.services.values() if service.start]
+    words = [str(word) for service in services for word in (*service.environment.values(), *(service.start or ()))]
+    words += map(str, experiment.system.environment.values())
+    places = {Path("/", path) for word in expand(words) for path in ABSOLUTE_PATH.findall(word)}
+    places |= {Path(service.folder) for service in services if service.folder}
+    return {place.resolve() for place in places}
+
+
+def files_in(place: Path) -> Iterator[str]:
+    """Yield a place and the files below it, without libraries and results. A `Path` for each would triple the cost."""
+    return islice(_walk(str(place)), MAX_SCANNED_FILES)
+
+
+def _may_be_read(file: str, status: os.stat_result) -> bool:
+    """SQLite reads from memory what it has written, and some disks do not record reads."""
+    with suppress(OSError):
+        is_unrecorded = os.statvfs(file).f_flag & os.ST_NOATIME
+        return bool(status.st_atime_ns > status.st_mtime_ns or is_unrecorded or written_since(0, [file]))
+    return True
+
+
+def _used_file(file: str, since_s: float) -> Shares:
+    why = f"all would share {_shown(file)}. Put it below {{data}}"
+    return Shares(file=_shown(file), why_not_twice=why, within_s=time.time() - since_s)
+
+
+def _shown(file: str) -> str:
+    return str(mask(os.fsencode(file).decode(errors="replace")))
 
 
 def _fixed_ports(programs: list[int]) -> Iterator[int]:
@@ -53,53 +154,29 @@ def _fixed_ports(programs: list[int]) -> Iterator[int]:
                 yield port
 
 
-def _written_files(experiment: Experiment, programs: list[int], run_folder: Path, since_s: float) -> set[Path]:
-    """Return the new files outside `{data}` that programs have open, or that are where they might write."""
-
-    def newer(files: Iterable[Path]) -> set[Path]:
-        return {file for file in files if _is_newer(file, since_s) and run_folder not in file.parents}
-
-    services = [service for service in experiment.system.services.values() if service.start]
-    words = [str(word) for service in services for word in (*service.environment.values(), *(service.start or ()))]
-    words += map(str, experiment.system.environment.values())
-    places = {Path("/", path) for word in expand(words) for path in ABSOLUTE_PATH.findall(word)}
-    places |= {Path(service.folder) for service in services if service.folder}
-    found = newer(file for place in places for file in islice(_walk(place.resolve()), MAX_SCANNED_FILES))
-    if found:  # Those that another process writes are not the application's, such as a `tee` of our output.
-        found -= _open_for_writing(int(path.name) for path in Path("/proc").glob("[0-9]*"))
-    return found | newer(_open_for_writing(programs) - _open_for_writing([os.getpid()]))
-
-
-def _walk(place: Path) -> Iterator[Path]:
+def _walk(place: str) -> Iterator[str]:
     yield place
     for folder, subfolders, names in os.walk(place):
-        subfolders[:] = [
-            name
-            for name in subfolders
-            if not (name.startswith(".") or name in SKIPPED_FOLDERS)
-            and not os.path.islink(Path(folder, name, LATEST_LINK))  # Results.
-        ]
-        yield from (Path(folder, name) for name in names)
+        if folder != place and LATEST_LINK in subfolders + names and os.path.islink(f"{folder}/{LATEST_LINK}"):
+            subfolders.clear()
+            continue
+        subfolders[:] = [name for name in subfolders if not (name.startswith(".") or name in SKIPPED_FOLDERS)]
+        yield from (f"{folder}/{name}" for name in names if name != LAST_COMMAND_FILE)
 
 
-def _open_for_writing(pids: Iterable[int]) -> set[Path]:
+def _open_for_writing(pids: Iterable[int]) -> set[str]:
     files = set()
     for link, target in _descriptors(pids):
-        with suppress(OSError):
-            if target.startswith("/") and not target.startswith(("/dev/", "/proc/")) and link.lstat().st_mode & 0o200:
-                files.add(Path(target))
+        if target.startswith("/") and not target.startswith(("/dev/", "/proc/")):
+            with suppress(OSError):
+                if os.lstat(link).st_mode & stat.S_IWUSR:
+                    files.add(target)
     return files
 
 
-def _descriptors(pids: Iterable[int]) -> Iterator[tuple[Path, str]]:
+def _descriptors(pids: Iterable[int]) -> Iterator[tuple[str, str]]:
     for pid in pids:
-        with suppress(OSError):  # The process has ended, or is another user's.
-            for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(OSError), os.scandir(f"/proc/{pid}/fd") as links:  # It has ended, or is another user's.
+            for link in links:
                 with suppress(OSError):
-                    yield link, str(link.readlink())
-
-
-def _is_newer(file: Path, time_s: float) -> bool:
-    with suppress(OSError):
-        return file.is_file() and file.stat().st_mtime >= time_s
-    return False
+                    yield link.path, os.readlink(link)

@@ -69,6 +69,8 @@ class ExploreOptions:
     """For an application: the number of its instances. Default: as many as this machine has room for."""
     dask: str | None = None
     """For an application: the scheduler of the cluster that runs them."""
+    resumes: bool = False
+    """For an application: whether to go on with its newest search."""
 
 
 @dataclass

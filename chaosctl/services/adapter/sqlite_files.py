@@ -44,8 +44,16 @@ def _files(place: str) -> Iterator[str]:
 
 
 def _has_header(path: str) -> bool:
-    with open(path, "rb") as file:
+    with open(path, "rb", opener=_open_unnoticed) as file:
         return file.read(len(HEADER)) == HEADER
+
+
+def _open_unnoticed(path: str, flags: int) -> int:
+    """Keep the time of the last access, by which a search tells a log from a file that programs read."""
+    try:
+        return os.open(path, flags | getattr(os, "O_NOATIME", 0))
+    except PermissionError:  # Only the owner may do that.
+        return os.open(path, flags)
 
 
 if __name__ == "__main__":

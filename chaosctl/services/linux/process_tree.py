@@ -6,10 +6,17 @@ as daemons and the children of PostgreSQL do. So this module follows the parent-
 
 import os
 import signal
+import sys
+import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+
+from chaosctl.services.linux.libc import call_libc
+
+PR_SET_PDEATHSIG = 1
+"""An option of prctl(2)."""
 
 BUSY_STATES = ("R", "D")
 """The states of a thread that runs or wants to run, and of one that waits for a disk. See proc_pid_stat(5)."""
@@ -26,6 +33,26 @@ def signal_tree(root: int, signal_number: int) -> None:
     for pid in descendants(root):
         _send_signal(pid, signal_number)
     _send_signal(root, signal_number)
+
+
+def kill_and_clear(root: int, timeout_s: float) -> None:
+    """Kill a process. Its descendants get some time to clean up, even if they are stopped, and are then killed too."""
+    _send_signal(root, signal.SIGSTOP)
+    left = descendants(root)
+    _send_signal(root, signal.SIGKILL)
+    for pid in left:
+        _send_signal(pid, signal.SIGCONT)
+    deadline_s = time.monotonic() + timeout_s
+    while (left := list(filter(parent_of, left))) and time.monotonic() < deadline_s:
+        time.sleep(0.05)
+    for pid in left:
+        signal_tree(pid, signal.SIGKILL)
+
+
+def wake_when_orphaned() -> None:
+    """Have this process continued when its parent ends. If it is stopped then, it would stay for ever."""
+    if sys.platform == "linux":
+        call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0)
 
 
 def descendants(root: int) -> list[int]:

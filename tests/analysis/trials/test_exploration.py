@@ -4,6 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from chaosctl.analysis.history.files.exploration import PlannedTrial, Search, SearchRun
 from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocument
@@ -12,6 +13,7 @@ from chaosctl.analysis.history.trials import KnownRequest, Outage
 from chaosctl.analysis.trials.exploration import judge_exploration
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import ExpectTable
+from chaosctl.reports.searches.findings_text import summary
 from tests.analysis.trials.recordings import (
     CANCEL,
     COMMIT,
@@ -39,7 +41,10 @@ def explore(*runs, again=None, left=(), covers="", expect=None, checks=None, **f
     plan += [PlannedTrial(name=name, fault={"request": PAY}) for name in left]
     every = [*runs, again] if again else runs
     places = [SearchRun(path=[str(number)], repeats=number == len(runs)) for number in range(len(every))]
-    results = {name: CheckResult(Verdict(result), f"{name} says so.") for name, result in (checks or {}).items()}
+    results = {
+        name: CheckResult(Verdict(result), f"{name} says so.")
+        for name, result in (checks or {"progress": "pass"}).items()
+    }
     verdict = VerdictDocument(verdict=Verdict.PASS, checks=results)
     stored = [StoredRun(Path("run"), {}, run.recording(), verdict, None) for run in every]
     search = Search(experiment="shop", plan=plan, runs=places, **fields)
@@ -206,6 +211,38 @@ def test_exit_code_follows_the_expected_verdict_and_an_interruption():
 def test_other_checks_count_unless_an_accepted_finding_explains_them(run, checks, verdict):
     accept = {"POST /pay, lost: feed": "", "stuck after reset between api and db": ""}
     assert explore(run, checks=checks, expect={"accept": accept}).verdict == verdict
+
+
+def explore_killed(run, counted=None):
+    plan = [PlannedTrial(name=each.name, fault=each.fault) for each in run.trials]
+    search = Search(experiment="shop", plan=plan, runs=[SearchRun(path=[], trials=counted)])
+    stored = StoredRun(Path("run"), {}, replace(run.recording(), complete=False), None, None)
+    return judge_exploration(search, [stored], ExpectTable())
+
+
+def test_killed_run_keeps_its_trials_unless_they_need_its_last_readings():
+    def connected(run):
+        return replace(
+            run, warm_up=structs.replace(run.warm_up, links=[("api", name) for name in run.warm_up.services])
+        )
+
+    assert explore_killed(connected(RIGHT)).verdict == "pass"
+    assert explore_killed(RIGHT).tried == explore_killed(connected(traced(1, 1))).tried == 0
+    assert explore_killed(connected(traced(1, 2))).verdict == "fail"
+    taken_back = explore_killed(connected(RIGHT.fault([ORDER])), counted=["trial 1"])
+    assert (taken_back.verdict, taken_back.tried, taken_back.findings) == ("unknown", 1, [])
+
+
+def test_with_a_shared_file_only_a_repetition_proves_a_bug():
+    assert explore(STUCK, again=RIGHT, shared_file="lock", workers=2).verdict == "unknown"
+    assert explore(STUCK, again=STUCK, shared_file="lock", workers=2).verdict == "fail"
+
+
+def test_each_planned_trial_is_accounted_for():
+    result = explore(NO_FEED.fault([], missed="it did not come"), left="ab", why_stopped="--time was over")
+    text = " ".join(summary(result))
+    assert "ran 1 of 4 trials" in text
+    assert "2 trials did not run, because --time was over. 1 trial did not happen: it did not come." in text
 
 
 # Gaps.

@@ -4,8 +4,9 @@ The api passes each POST on to the stub `bank`, and tries again after an error. 
 key, which is the bug. These environment variables make it worse:
 
     FIXED_PORT    The api also listens there.
-    JOURNAL       It appends to this file for each request.
-    SPOOL         It appends to this file for each call that has failed.
+    JOURNAL       It reads this file and appends to it for each request.
+    SPOOL         It does so for each call that has failed.
+    LOG           It appends to this file for each request, and never reads it.
     WRECK         After the first reset of a call for /ship, it creates this file, and answers 500 while that exists.
 """
 
@@ -20,7 +21,10 @@ IS_API = sys.argv[1] == "api"
 
 def append_to(variable):
     if variable in os.environ:
-        with open(os.environ[variable], "a") as file:
+        with open(os.environ[variable], "a+") as file:
+            if variable != "LOG":
+                file.seek(0)
+                file.read()
             file.write("x")
 
 
@@ -48,6 +52,7 @@ class Handler(BaseHTTPRequestHandler):
         if not IS_API:
             return self.do_GET()
         append_to("JOURNAL")
+        append_to("LOG")
         return self.do_GET(500 if os.path.exists(os.environ.get("WRECK", "")) else call_bank(self.path))
 
 

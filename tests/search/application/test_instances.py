@@ -20,6 +20,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 import chaosctl as api
+from chaosctl.analysis.history.files.exploration import read_search
 from chaosctl.services.linux.addresses import PortReservations
 from chaosctl.support.errors import ExitCode
 from tests.search.application.till import (
@@ -130,10 +131,25 @@ def test_a_fixed_port_that_looks_like_a_random_one_shows_when_the_second_instanc
     assert "another one" in fallback_of(explore("--workers=3", "--only=pay"))
 
 
-@pytest.mark.parametrize(("variable", "is_outside"), [("JOURNAL", False), ("JOURNAL", True), ("SPOOL", False)])
+@pytest.mark.parametrize(("variable", "is_outside"), [("JOURNAL", False), ("JOURNAL", True)])
 def test_a_shared_file_is_named(variable, is_outside, tmp_path_factory):
     write_till(**{variable: (tmp_path_factory.mktemp("outside") if is_outside else Path()) / "state.db"})
     assert "state.db. Put it below {data}" in fallback_of(explore("--workers=2", "--only=pay"))
+
+
+def test_a_file_that_is_read_only_after_a_fault_leaves_one_instance():
+    write_till(SPOOL="calls.log")
+    result = explore("--workers=2")
+    assert_is_whole(result)
+    assert "calls.log. Put it below {data}" in result["remarks"][0]
+
+
+def test_a_file_that_nobody_reads_holds_no_instance_back():
+    write_till(LOG="state.db")
+    result = explore("--workers=2")
+    assert_is_whole(result)
+    assert read_search(Path(result["folder"])).shared_file.endswith("state.db")
+    assert not any("Only" in remark for remark in result["remarks"])
 
 
 # Interruptions.

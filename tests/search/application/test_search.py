@@ -7,13 +7,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.analysis.history.files.exploration import PlannedTrial
-from chaosctl.analysis.history.trials import WarmUp
+from chaosctl.analysis.history.files.exploration import PlannedTrial, Search
+from chaosctl.analysis.history.trials import Trial, WarmUp
 from chaosctl.analysis.trials.causes import Cause, Suspect
+from chaosctl.analysis.trials.judge import Judgement
 from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.search.application import search
 from chaosctl.search.application.instance import Done, Failed, Finish, Job, Up, Waiting
 from chaosctl.search.application.instances import Ended
+from chaosctl.search.application.sharing import Shares
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import RunError
 
@@ -24,8 +26,8 @@ MAX_TURNS = 3000
 
 class FakeInstance:
     def __init__(self, cluster, listener):
-        self.cluster, self.listener, self.folder = cluster, listener, f"run-{len(cluster.instances)}"
-        self.steps = deque([Waiting("starting"), Up("", 0), Up("", 0, WarmUp())])
+        self.cluster, self.listener, self.folder = cluster, listener, f"runs/{len(cluster.instances)}"
+        self.steps = deque([Waiting("starting"), Up(0), Up(0, WarmUp())])
         self.has_thread = self.has_ended = self.had_company = False
         self.trials = []
 
@@ -37,7 +39,7 @@ class FakeInstance:
 
     def end(self, failure=None, *, is_killed=False):
         if not self.has_ended:
-            self.has_ended, self.has_failed = True, failure is not None
+            self.has_ended = True
             self.listener(Ended(failure, is_killed, self.folder if self.has_thread else ""))
 
     def step(self):
@@ -51,15 +53,35 @@ class FakeInstance:
         if isinstance(step, Waiting | Up):
             return self.listener(step)
         self.trials.append(step.name)
-        symptom, is_broken = Symptom(kind="lost", title="Lost."), chance.random() < self.cluster.wreck_rate
-        cause = Cause(step.name)
-        suspect = Suspect(name=step.name, request="r", fault={}, symptom=symptom, cause=cause, key=cause)
-        why = "all would share a file" if step.name == self.cluster.sharing_trial else ""
-        suspect = suspect if step.name in BUGS else None
+        is_broken = chance.random() < self.cluster.wreck_rate
+        if step.name == self.cluster.sharing_trial:
+            self.listener(Shares(file="file", why_not_twice=self.cluster.why_not_twice, within_s=0))
         self.steps += [Finish()] * is_broken
-        return self.listener(
-            Done(suspect=suspect, is_serialized=False, is_broken=is_broken, known_causes=set(), why_not_twice=why)
-        )
+        return self.listener(Done(suspect=suspect_in(step.name), is_serialized=False, is_broken=is_broken))
+
+
+def suspect_in(name):
+    symptom, cause = Symptom(kind="lost", title="Lost."), Cause(name)
+    return Suspect(name=name, request="r", fault={}, symptom=symptom, cause=cause, key=cause) if name in BUGS else None
+
+
+class FakeDisk:
+    """The `SavedSearch`. Each recording has the trials that its instance has reported."""
+
+    def __init__(self):
+        self.record, self.folder = Search(experiment="fake"), None
+
+    def claim(self, folder):
+        self.folder = folder
+
+    def note_warm_up(self, _warm_up):
+        pass
+
+    def save(self, record):
+        pass
+
+    def read_trials(self, run):
+        return WarmUp(), {name: Judgement(Trial(name=name, requests=["r"]), [], []) for name in run.trials}
 
 
 class FakeCluster:
@@ -69,7 +91,9 @@ class FakeCluster:
         self.chance = chance = random.Random(seed)
         self.threads, self.failure_rate = chance.choice([1, 2, 4]), chance.choice([0, 0, 0.01, 0.05, 0.5])
         self.wreck_rate, self.sharing_trial = chance.choice([0, 0.1, 1]), chance.choice(["", "", "t2", "t19"])
+        self.why_not_twice = chance.choice(["", "all would share a file"])
         self.instances, self.turns = [], 0
+        self.interruption, self.interrupted_turn = threading.Event(), chance.randrange(60)
 
     def start(self, _job, listener):
         self.instances.append(FakeInstance(self, listener))
@@ -81,6 +105,8 @@ class FakeCluster:
     def show(self, _text):
         self.turns += 1
         assert self.turns < MAX_TURNS, "the search does not end"
+        if self.turns == self.interrupted_turn:
+            self.interruption.set()
         running = [each for each in self.instances if not each.has_ended][: self.threads]
         for instance in running:
             instance.has_thread = True
@@ -89,30 +115,66 @@ class FakeCluster:
                 instance.step()
 
 
-@pytest.mark.parametrize(("workers", "limit"), [(1, None), (2, None), (4, None), (3, 12)])
-def test_a_search_ends_and_counts_each_trial_once(workers, limit, monkeypatch):
+@pytest.fixture(autouse=True)
+def _fake_plan(monkeypatch):
     monkeypatch.setattr(search, "default_plan", lambda *_: list(PLAN))
     monkeypatch.setattr(search, "thorough_additions", lambda *_: [])
+    monkeypatch.setattr(search, "open_suspect", lambda judgement, *_: suspect_in(judgement.trial.name))
     monkeypatch.setattr(search, "TURN_S", 0)
-    experiment = SimpleNamespace(name="fake", expect=SimpleNamespace(accept={}))
-    job, options = Job(task="trials", files=[], digest=""), ExploreOptions(workers=workers, limit=limit)
-    for seed in range(25):
-        cluster = FakeCluster(seed)
-        searcher = search.Searcher(job, experiment, options, cluster, cluster)
-        try:
-            searcher.run(threading.Event())
-        except RunError:
-            assert cluster.failure_rate, seed
-            continue
-        finally:
-            assert all(each.has_ended for each in cluster.instances), seed
 
-        runs = {str(folder): repeats for folder, repeats in searcher.runs().items()}
-        counted = [each for each in cluster.instances if each.folder in runs]
-        names = [name for each in counted if not runs[each.folder] for name in each.trials]
-        assert len(set(names)) == len(names) <= (limit or len(PLAN)), seed
-        assert all(BUGS & set(each.trials) for each in counted if each.has_failed), seed
-        assert cluster.sharing_trial not in names or not any(each.had_company for each in counted), seed
+
+def run_search(cluster, disk, interruption=None, **options):
+    experiment = SimpleNamespace(name="fake", expect=SimpleNamespace(accept={}))
+    job = Job(task="trials", files=[], digest="")
+    searcher = search.Searcher(job, experiment, ExploreOptions(**options), cluster, cluster, saved=disk)
+    try:
+        searcher.run(interruption or threading.Event())
+    except RunError:
+        assert cluster.failure_rate
+    assert all(each.has_ended for each in cluster.instances)
+
+
+def counted(cluster, disk, *, repeats=False):
+    """Return the name of each trial that counts, with its instance."""
+    runs = [run for run in disk.record.runs if run.repeats == repeats]
+    return [(name, cluster.instances[int(disk.folder.joinpath(*run.path).name)]) for run in runs for name in run.trials]
+
+
+@pytest.mark.parametrize(("workers", "limit"), [(1, None), (2, None), (4, None), (3, 12)])
+def test_a_search_ends_and_counts_each_trial_once(workers, limit):
+    for seed in range(25):
+        cluster, disk = FakeCluster(seed), FakeDisk()
+        run_search(cluster, disk, workers=workers, limit=limit)
+        trials, repeated = counted(cluster, disk), counted(cluster, disk, repeats=True)
+        assert len(dict(trials)) == len(trials) <= (limit or len(PLAN)), seed
+        alone = repeated + trials if cluster.why_not_twice else repeated
+        assert not any(instance.had_company for name, instance in alone if name == cluster.sharing_trial), seed
         if not cluster.failure_rate:
-            assert len(names) == (limit or len(PLAN)), seed
-            assert searcher.confirmed().keys() == BUGS & set(names), seed
+            assert len(trials) == (limit or len(PLAN)), seed
+            assert dict(repeated).keys() == BUGS & dict(trials).keys(), seed
+        if not cluster.sharing_trial:
+            assert sum(len(each.trials) for each in cluster.instances) == len(trials + repeated), seed
+
+
+@pytest.mark.parametrize("workers", [1, 3])
+def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(workers):
+    for seed in range(15):
+        cluster, disk = FakeCluster(seed), FakeDisk()
+        cluster.failure_rate, cluster.sharing_trial = 0, ""
+        run_search(cluster, disk, cluster.interruption, workers=workers)
+        before = len(counted(cluster, disk))
+        run_search(cluster, disk, workers=workers, limit=2)
+        assert len(counted(cluster, disk)) == min(before + 2, len(PLAN)), seed
+        run_search(cluster, disk, workers=workers)
+        ran = [name for each in cluster.instances for name in each.trials]
+        assert sorted(ran) == sorted([*(trial.name for trial in PLAN), *BUGS]), seed
+        assert not disk.record.is_interrupted
+
+
+def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
+    monkeypatch.setattr(search, "OVERTIME_S", 0)
+    monkeypatch.setattr(FakeInstance, "send", lambda *_: None)
+    cluster, disk = FakeCluster(0), FakeDisk()
+    cluster.failure_rate = 0
+    run_search(cluster, disk, workers=1, seconds=0)
+    assert disk.record.why_stopped == "--time was over"

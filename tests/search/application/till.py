@@ -9,8 +9,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from chaosctl.analysis.history.files.exploration import read_search
-from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.analysis.trials.judge import judge_trials
 
 CHAOSCTL = [sys.executable, "-m", "chaosctl"]
 
@@ -82,8 +80,7 @@ def assert_is_whole(result):
 def assert_each_trial_ran_once(result):
     folder = Path(result["folder"])
     search = read_search(folder)
-    runs = [read_run(folder.joinpath(*run.path)) for run in search.runs if not run.repeats]
-    names = [each.trial.name for run in runs for each in judge_trials(run.recording, [])[1]]
+    names = [name for run in search.runs if not run.repeats for name in run.trials]
     assert sorted(names) == sorted(trial.name for trial in search.plan)
     assert list(folder.parent.glob("*Z-*")) == [folder] == [folder.with_name(os.readlink(folder.with_name("latest")))]
     assert len(list(folder.rglob("run.json"))) == len(search.runs)

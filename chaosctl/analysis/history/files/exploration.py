@@ -1,6 +1,6 @@
 """The two files that `explore` adds to the first run of an application. Times are in seconds.
 
-    search.json     what was planned, and which runs took part
+    search.json     what was planned, and which runs took part. It is saved after each trial.
     explore.json    the verdict, which follows from search.json and those runs (`trials/exploration.py`)
 
 Each *instance* of the application is a run of its own. The folders of the others are inside that of the first.
@@ -39,6 +39,10 @@ class SearchRun(msgspec.Struct, kw_only=True):
     """From the folder of search.json."""
     repeats: bool = False
     """Whether it only repeats the trials that went wrong in the others."""
+    trials: list[str] | None = None
+    """Those whose result the search has taken. None stands for all in the recording."""
+    is_disturbed: bool = False
+    """Whether another instance may have interfered with it after those trials."""
 
 
 class Search(msgspec.Struct, kw_only=True):
@@ -55,6 +59,10 @@ class Search(msgspec.Struct, kw_only=True):
     """Why trials of the plan were left, if any were."""
     why_not_repeated: str = ""
     is_interrupted: bool = False
+    resume_command: str = ""
+    """Empty if no trial and no suspect is left."""
+    shared_file: str = ""
+    """One that several instances may have written."""
     notes: list[str] = []
     """What the plan leaves out by design."""
     remarks: list[str] = []
@@ -125,6 +133,10 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     """The number of trials that were planned."""
     tried: int
     """The number of trials that happened."""
+    not_tried: dict[str, list[str]] = {}
+    """The other trials of the plan, by a reason such as "did not run, because --time was over"."""
+    resume_command: str = ""
+    """Goes on with a search that was cut short."""
     endings: dict[str, int] = {}
     """How many of those whose changes were compared are "done", "undone", "neither" or, if any, "unclear"."""
     findings: list[Finding]

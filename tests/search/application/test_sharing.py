@@ -1,0 +1,61 @@
+"""What is done to a file tells whether instances can share it. Its name does not."""
+
+import os
+import sqlite3
+import time
+from contextlib import closing
+
+import pytest
+
+from chaosctl.search.application.sharing import SharingWatcher
+from chaosctl.services.adapter.sqlite_files import written_since
+
+pytestmark = pytest.mark.processes
+
+TICK_S = 0.02
+"""The times of files are this coarse."""
+
+
+def append(file):
+    with file.open("a") as stream:
+        stream.write("line")
+
+
+def replace(file):
+    append(file.with_suffix(".new"))
+    file.with_suffix(".new").rename(file)
+
+
+def make_database(file):
+    with closing(sqlite3.connect(file.with_suffix(".log"))) as database:
+        database.execute("CREATE TABLE t (n)")
+
+
+USES = {
+    "appended to": (append, False),
+    "written anew": (lambda file: file.write_text(""), False),
+    "tested by chaosctl": (lambda file: written_since(0, [str(file)]), False),
+    "read": (lambda file: file.read_text(), True),
+    "read and written": (lambda file: file.write_text(file.read_text()), True),
+    "replaced": (replace, True),
+    "removed": (lambda file: file.unlink(), True),
+    "a database": (make_database, True),
+}
+
+
+@pytest.mark.parametrize(("use", "is_state"), USES.values(), ids=USES)
+def test_only_a_file_that_is_read_keeps_a_second_instance_from_running(use, is_state, tmp_path, monkeypatch):
+    if os.statvfs(tmp_path).f_flag & os.ST_NOATIME:
+        pytest.skip("this disk does not record reads")
+    monkeypatch.setattr("chaosctl.search.application.sharing.descendants", lambda _: [])  # Those of other tests.
+    watcher, file = SharingWatcher([tmp_path]), tmp_path / "data"
+
+    def look_after(action):
+        time.sleep(TICK_S)
+        action(file)
+        return watcher.look(tmp_path / "run", must_scan=True)
+
+    first = look_after(append)
+    assert (first.file, first.why_not_twice) == (str(file), "")
+    second = look_after(use)
+    assert bool(second and second.why_not_twice) == is_state
