@@ -39,21 +39,22 @@ def differences_of(mismatch: Mismatch, usual: Sequence[Change], case: Case) -> l
     comparison = case.comparison
     surplus, missing, totals = by_kind(mismatch.surplus), by_kind(mismatch.missing), by_kind(usual)
     tables = case.in_order(change.table for change in mismatch.changes)
+    found = by_kind(comparison.compared(case.found) if any(usual is fit.usual for fit in case.fits) else [])
     ranked = []
     for kind in sorted(surplus.keys() | missing.keys()):
         rows = Mismatch(surplus[kind], missing[kind])
-        for line in _lines(rows, comparison.compared(totals[kind]) or rows.missing, comparison):
+        for line in _lines(rows, comparison.compared(totals[kind]) or rows.missing, len(found[kind]), comparison):
             is_value = len(rows.surplus) == len(rows.missing) and line.trend == "other"
             ranked.append(((get_args(Store).index(kind[0]), is_value, tables.index(line.table)), line))
     return [line for _rank, line in sorted(ranked, key=lambda pair: pair[0])]
 
 
-def _lines(rows: Mismatch, usual: list[Change], comparison: Comparison) -> list[Difference]:
+def _lines(rows: Mismatch, usual: list[Change], total: int, comparison: Comparison) -> list[Difference]:
     if len(rows.surplus) == len(rows.missing):
         return list(_different_cells(rows, comparison))
-    is_one_update_missing = not rows.surplus and len(usual) == 1 and usual[0].verb == "changed"
+    is_one_update_missing = not (rows.surplus or total) and len(usual) == 1 and usual[0].verb == "changed"
     lines = list(_unchanged_cells(usual[0], comparison)) if is_one_update_missing else []
-    return lines or [_different_count(rows, usual, comparison)]
+    return lines or [_different_count(rows, usual, total, comparison)]
 
 
 def difference_at(path: str, rows: Mismatch, comparison: Comparison) -> Difference:
@@ -115,12 +116,14 @@ def _unchanged_cells(update: Change, comparison: Comparison) -> Iterator[Differe
         yield Difference(update.table, name, "unchanged", usual, sentence, "less")
 
 
-def _different_count(rows: Mismatch, usual: list[Change], comparison: Comparison) -> Difference:
+def _different_count(rows: Mismatch, usual: list[Change], total: int, comparison: Comparison) -> Difference:
+    """The trial has `total` rows of this kind, if that is known. Some may be allowed, as the record of an abort is."""
     example = rows.changes[0]
     counts = len(usual) + len(rows.surplus) - len(rows.missing), len(usual)
     past, present, noun = _wording(example)
     amounts = [f"{number or 'no'} {plural(number or 1, noun)}" for number in counts]
-    sentence = f"{_escaped(example.table)} {past} {amounts[0]}. {{}}, it {present} {amounts[1]}."
+    others = f", not counting {total - counts[0]} more" if total > counts[0] else ""
+    sentence = f"{_escaped(example.table)} {past} {amounts[0]}{others}. {{}}, it {present} {amounts[1]}."
     if example.store == "effect" and example.verb == "new":
         times = [{0: "never", 1: "once", 2: "twice"}.get(number, f"{number} times") for number in counts]
         sentence = f'"{_escaped(example.table)}" happened {times[0]}. {{}}, it happens {times[1]}.'

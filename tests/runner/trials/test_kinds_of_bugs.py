@@ -41,7 +41,7 @@ KINDS = [
     Kind("link that works twice", "GET login/ID", "race: records"),
     Kind("deadlock", "POST transfer/ID/ann; POST transfer/ID/ben", "deadlock"),
     Kind("stale cache", "GET show/ID; POST close/ID; GET show/ID | grep closed", "after a race", "CACHE_URL"),
-    Kind("half done", "POST ship/ID", "half done: records"),
+    Kind("half done", "POST ship/ID", "missing: records"),
     Kind("retry that repeats", "POST deposit/ID", "doubled: things"),
     Kind("ignored error", "POST charge/ID", "missing: bank", "BANK"),
     Kind("without a timeout", "POST quote/ID", "no timeout: bank", "BANK"),
