@@ -157,7 +157,7 @@ _WORDS: dict[Name, _Words] = {
     ),
 }
 
-_BETWEEN = "{sent}: the failed attempt changed {changed}, but did not finish its work in {lacking}."
+_BETWEEN = "{sent}: the failed attempt left changes in {changed}, but did not finish its work in {lacking}."
 
 _ADVICE: dict[Name, list[str]] = {
     "refused": ["A client does not repeat a request after that status. It would after 409."],
@@ -239,11 +239,17 @@ def _harm_to_rows(anomaly: Anomaly, differences: list[Difference], case: Case) -
 
 
 def _title_between(between: Between, case: Case) -> str:
-    lines = [differences_of(fit.wrong, fit.usual, case) for fit in between]
-    # Another value alone may be the retry's, such as the next number of an invoice.
-    telling = ([line for line in side if line.trend != "other"] or side for side in lines)
-    changed, lacking = (names_text(list(dict.fromkeys(line.table for line in side))) for side in telling)
+    changed, lacking = (_places_text(differences_of(fit.wrong, fit.usual, case)) for fit in between)
     return _BETWEEN.format(sent=_how_sent(case.trial), changed=changed, lacking=lacking)
+
+
+def _places_text(lines: list[Difference]) -> str:
+    """Name each table, or its first column that differs."""
+    names: dict[str, str] = {}
+    # Another value alone may be the retry's, such as the next number of an invoice.
+    for line in [line for line in lines if line.trend != "other"] or lines:
+        names.setdefault(line.table, line.name if line.name.startswith(f"{line.table}.") else line.table)
+    return names_text(list(names.values()))
 
 
 def _words_for(anomaly: Anomaly) -> _Words:

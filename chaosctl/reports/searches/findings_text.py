@@ -93,7 +93,7 @@ def explanation(finding: Finding) -> Iterator[str]:
     """Yield the sentences below the messages of a finding."""
     yield from finding.details
     if others := finding.faults[1:]:
-        yield f"{count_text(len(others), 'other trial')} had the same cause:"
+        yield f"{count_text(len(others), 'other trial')} went wrong in a similar way:"
         yield from (f"  {fault}" for fault in _truncate(others, MAX_OTHER_FAULTS))
     if finding.question:
         yield f"Question: {finding.question} If not, this is a bug. After your answer, run `chaosctl check`."

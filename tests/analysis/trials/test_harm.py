@@ -71,7 +71,7 @@ def test_an_ending_between_once_and_twice_is_shown_beside_both():
     run = TILL.fault([PAYMENT, stock(4)], ERROR, OK)
     symptom = run.judgement().symptom
     assert run.verdict() == "half done: payments"
-    assert symptom.title.endswith("the failed attempt changed stock, but did not finish its work in payments.")
+    assert symptom.title.endswith("attempt left changes in stock.count, but did not finish its work in payments.")
     assert symptom.details == [
         "stock.count fell by 4. Sent once, it falls by 2.",
         "payments gained 1 row. Sent twice without a fault, it gains 2 rows.",
