@@ -15,7 +15,15 @@ from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
-from chaosctl.cli.output import file_for_github, in_github, print_document, report_to_github, save_search, write_page
+from chaosctl.cli.output import (
+    file_for_github,
+    github_repository,
+    in_github,
+    print_document,
+    report_to_github,
+    save_search,
+    write_page,
+)
 from chaosctl.cli.progress import searching
 from chaosctl.cli.report import print_exploration
 from chaosctl.cli.run import recorded_command
@@ -125,7 +133,8 @@ def _show_findings(
         from chaosctl.reports.ci import findings  # noqa: PLC0415 - slow to import.
 
         report_to_github(
-            findings.annotations(exploration, file_for_github(file)), findings.markdown(exploration, folder)
+            findings.annotations(exploration, file_for_github(file), github_repository()),
+            findings.markdown(exploration, folder),
         )
     if as_html:
         from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.

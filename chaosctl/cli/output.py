@@ -88,4 +88,8 @@ def report_to_github(annotations: Iterable[str], summary: str) -> None:
 
 def file_for_github(experiment: Path) -> str:
     """Return a path relative to the root of the repository, as annotations require."""
-    return os.path.relpath(experiment, os.environ.get("GITHUB_WORKSPACE", "."))
+    return os.path.relpath(experiment, github_repository())
+
+
+def github_repository() -> Path:
+    return Path(os.environ.get("GITHUB_WORKSPACE", "."))

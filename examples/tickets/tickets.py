@@ -10,6 +10,7 @@ The bug: it reads the number of free seats without a lock, so two buyers can get
 
 import os
 import sys
+import traceback
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import psycopg
@@ -46,6 +47,7 @@ class Api(BaseHTTPRequestHandler):
             with connect() as db:  # One transaction.
                 status = sell(db, show, ticket[-1]) if ticket else create_show(db, show, int(seats))
         except psycopg.Error:
+            traceback.print_exc()  # With this, a finding names the line.
             status = 503
         self.answer(status)
 

@@ -13,9 +13,17 @@ import re
 import pytest
 from rich.console import Console
 
-from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, ApplicationExploration, Finding, TriedRequest
+from chaosctl.analysis.history.files.exploration import (
+    EXPLORATION_FILE,
+    ApplicationExploration,
+    Finding,
+    LoggedTrace,
+    Statement,
+    TriedRequest,
+)
 from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.request_flow import request_flow, trial_flow
+from chaosctl.analysis.history.trials import StackFrame
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.diagram import ROWS
@@ -159,8 +167,11 @@ def test_every_report_of_a_failed_run_shows_the_request(store):
 def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(store):
     recording = paid_twice()
     run = store(add_trial(recording, recording.messages), {"verdict": "pass"})
-    texts = dict.fromkeys(("title", "cause", "file"), HOSTILE_TEXT)
+    texts = dict.fromkeys(("title", "cause", "file", "commits", "remedy"), HOSTILE_TEXT)
     lists = {name: [HOSTILE_TEXT] * 2 for name in ("requests", "faults", "details", "subjects")}
+    lists["statements"] = [Statement(*[HOSTILE_TEXT] * 4)]
+    frame = StackFrame(HOSTILE_TEXT, 1, HOSTILE_TEXT, HOSTILE_TEXT)
+    lists["stacks"] = [LoggedTrace(HOSTILE_TEXT, HOSTILE_TEXT, (frame,), HOSTILE_TEXT)]
     exploration = ApplicationExploration(
         **dict.fromkeys(("experiment", "folder", "why"), HOSTILE_TEXT),
         **dict.fromkeys(("workers", "planned", "tried", "first_finding_s", "search_s", "wall_s"), 2),

@@ -12,8 +12,9 @@ trial (`trials.py`) the application is otherwise idle, so all messages of the re
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import msgspec
 
@@ -23,21 +24,38 @@ from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow, MessageRow
-from chaosctl.analysis.history.trials import Trial, TrialEnded
+from chaosctl.analysis.history.trials import Sampled, Trial, TrialEnded, WarmedUp
 from chaosctl.analysis.trials.judge import judge_trials
-from chaosctl.analysis.trials.normal import bare_name
+from chaosctl.analysis.trials.normal import bare_name, is_like
 
 CLIENT = "client"
+
+MAX_DECIDING_COMMITS = 4
+"""Before the fault, and after it."""
+
+Fate = Literal["confirmed", "empty", "failed", "lost", "unknown"]
+_FATES: dict[str, Fate] = {"": "confirmed", "empty ": "empty", "error ": "failed"}
+"""By the start of the answer's label."""
 
 
 class Hop(msgspec.Struct, frozen=True, kw_only=True):
     """One message between two services. All replicas have the name of their service, and all clients are CLIENT."""
 
+    id: int
     start_ns: int
     sender: str
     receiver: str
     label: str
     """What the message is in its protocol, such as "COMMIT"."""
+    sql: str
+    attempt: int
+    """How many retries the client of a trial had sent by then."""
+    fate: Fate
+    """For a call: what its receiver did with it, whether or not the answer arrived."""
+    is_hit: bool
+    """Whether a fault met it or its answer."""
+    is_deciding: bool
+    """Whether it commits a write to what is wrong, or is the last commit before the fault."""
     is_answer: bool
     commits: bool
     """Whether it asks for a lasting change, or confirms one."""
@@ -125,6 +143,11 @@ class _Message(msgspec.Struct):
     """Whether it brought the request's ID into its exchange."""
     fault_occurrences: set[int] = set()
     is_lost: bool = False
+    answer: "_Message | None" = None
+
+    @property
+    def is_hit(self) -> bool:
+        return bool(self.fault_occurrences or (self.answer and self.answer.fault_occurrences))
 
 
 _Exchange = tuple[int, int]
@@ -175,7 +198,20 @@ def _join_rows(rows: Iterable[MessageRow]) -> list[_Message]:
         if message is not None:
             message.fault_occurrences.update(row.faults)
             message.is_lost |= row.status == "dropped"
+    _pair_answers(messages.values())
     return list(messages.values())
+
+
+def _pair_answers(messages: Iterable[_Message]) -> None:
+    waiting: defaultdict[object, list[_Message]] = defaultdict(list)
+    for message in messages:
+        sent = message.sent
+        client = (sent.dest, sent.in_reply_to) if sent.is_answer else (sent.process, sent.msg_id)
+        calls = waiting[(_exchange_of(sent), sent.type.split("answer to ", 1)[-1]) if sent.connection else client]
+        if not sent.is_answer:
+            calls.append(message)
+        elif calls:
+            calls.pop(0).answer = message
 
 
 def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Message]) -> list[FaultPeriod]:
@@ -212,7 +248,7 @@ def _flow(
     if not messages:
         return RequestFlow(request_id, steps=[], faults=[])
     faults = _faults_of_request(Phases.of(recording).faults, messages)
-    hops = list(_hops_of(messages, faults, _Names(recording, messages, trial), wrong_tables))
+    hops = list(_hops_of(messages, faults, _Names(recording, messages, trial), wrong_tables, trial))
 
     shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
     other_faults = [fault for fault in faults if fault.row.occurrence not in shown_on_hops]
@@ -221,7 +257,7 @@ def _flow(
 
 
 class _Names:
-    """Names the ends of messages after their services.
+    """Names the ends of messages after their services, and the answers to clients after their statuses.
 
     Some trials are *races*: a fault holds one request in a program while a second overtakes it. To keep the two apart,
     that program is called "first" or "second", after the request that a message belongs to.
@@ -231,7 +267,17 @@ class _Names:
         self._services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
         self._second_messages = set(trial.second_messages if trial else ())
         held = next((message.sent for message in messages if message.fault_occurrences), None)
-        self._racing_service = self._services.get(held.process) if held and self._second_messages else None
+        self._racing_service = self._program_of(held, recording) if held and self._second_messages else None
+        self._statuses = dict(_statuses(recording, messages, trial)) if trial else {}
+
+    def _program_of(self, held: MessageRow, recording: Recording) -> str:
+        """Return the caller. A server that answers or delivers is the same for both requests."""
+        sender, receiver = (self._services.get(node, CLIENT) for node in (held.process, held.dest))
+        is_server = any(event.warm_up.role_of(sender) == "server" for event in events_of(recording, WarmedUp))
+        return receiver if is_server or (held.is_answer and held.connection) else sender
+
+    def label_of(self, sent: MessageRow) -> str:
+        return self._statuses.get(sent.id) or _label_of(sent)
 
     def of(self, node: str, sent: MessageRow) -> str:
         service = self._services.get(node, CLIENT)
@@ -240,25 +286,55 @@ class _Names:
         return "second" if sent.id in self._second_messages else "first"
 
 
+def _requests_in(messages: Sequence[_Message]) -> list[_Message]:
+    return [message for message in messages if not (message.sent.connection or message.sent.is_answer)]
+
+
+def _statuses(recording: Recording, messages: Sequence[_Message], trial: Trial) -> Iterator[tuple[int, str]]:
+    """Yield the ID and the label of each answer that a client got. A form may refuse with status 200."""
+    samples = [event.sample for event in events_of(recording, Sampled)]
+    for position, (request, answer) in enumerate(zip(_requests_in(messages), trial.answers, strict=False)):
+        name = trial.requests[position if trial.race else 0]
+        usual = [sample.answers[0] for sample in samples if sample.requests == [name]]
+        label = answer.status
+        if usual and not (answer.is_error or answer.is_refusal or is_like(answer, usual)):
+            label += f", not the usual {'answer' if label == usual[0].status else usual[0].status}"
+        if request.answer and not request.answer.is_lost:
+            yield request.answer.sent.id, label
+
+
 def _hops_of(
-    messages: Sequence[_Message], faults: Sequence[FaultPeriod], names: _Names, wrong_tables: set[str]
+    messages: Sequence[_Message],
+    faults: Sequence[FaultPeriod],
+    names: _Names,
+    wrong_tables: set[str],
+    trial: Trial | None,
 ) -> Iterator[Hop]:
+    retries = [request.sent.id for request in _requests_in(messages)[1:]] if trial and not trial.race else []
+    deciding = _deciding_commits(messages, wrong_tables)
+    attempt = 0
     first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By kind of message.
     for message in messages:
         sent = message.sent
         sender = names.of(sent.process, sent)
         receiver = names.of(sent.dest, sent)
-        kind = (sender, receiver, sent.type)
+        kind = (sender, receiver, names.label_of(sent))
         is_first_of_kind = kind not in first_exchanges
         first_exchange = first_exchanges.setdefault(kind, _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
-        names_in_label = {bare_name(word) for word in (*sent.type.split(), receiver)}
-        is_wrong = not sent.is_answer and not wrong_tables.isdisjoint(names_in_label)
+        is_wrong = _touches(sent, receiver, wrong_tables)
+        attempt += sent.id in retries
         yield Hop(
+            id=sent.id,
             start_ns=sent.time,
             sender=sender,
             receiver=receiver,
-            label=_label_of(sent),
+            label=names.label_of(sent),
+            sql=sent.sql,
+            attempt=attempt,
+            fate=_fate_of(message, faults),
+            is_hit=message.is_hit,
+            is_deciding=sent.id in deciding,
             is_answer=sent.is_answer,
             commits=sent.commits,
             is_lost=message.is_lost,
@@ -267,6 +343,37 @@ def _hops_of(
             is_routine=_is_routine(message),
             is_clue=is_wrong and (is_first_of_kind or not sent.type.startswith("SELECT")),
         )
+
+
+def _touches(sent: MessageRow, receiver: str, tables: set[str]) -> bool:
+    return not sent.is_answer and not tables.isdisjoint(map(bare_name, (*sent.type.split(), receiver)))
+
+
+def _deciding_commits(messages: Sequence[_Message], wrong_tables: set[str]) -> set[int]:
+    """Return the IDs of the last commit before the fault, and of the nearest ones that have a wrong table or it."""
+    hit = next((position for position, message in enumerate(messages) if message.fault_occurrences), 0)
+    exchanges = set()
+    for message in messages:
+        sent = message.sent
+        if message.is_hit or (_touches(sent, sent.dest, wrong_tables) and not sent.type.startswith("SELECT")):
+            exchanges.add(_exchange_of(sent))
+    before, after = (
+        [each.sent for each in part if each.sent.commits and not each.sent.is_answer]
+        for part in (messages[:hit][::-1], messages[hit:])
+    )
+    deciding = before[:1]
+    for commits in (before, after):
+        deciding += [sent for sent in commits if _exchange_of(sent) in exchanges][:MAX_DECIDING_COMMITS]
+    return {sent.id for sent in deciding}
+
+
+def _fate_of(call: _Message, faults: Sequence[FaultPeriod]) -> Fate:
+    if call.answer is None:
+        return "lost" if call.is_lost else "unknown"
+    fate = _FATES.get(call.answer.sent.type.partition("answer to ")[0], "unknown")
+    # A server that does not sync forgets what it has confirmed.
+    crashes = [fault for fault in faults if fault.row.kind == "crash" and call.sent.dest in fault.row.targets]
+    return "unknown" if fate == "confirmed" and any(call.sent.time <= each.start_ns for each in crashes) else fate
 
 
 def _is_routine(message: _Message) -> bool:

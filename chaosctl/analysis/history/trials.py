@@ -340,6 +340,28 @@ class Absence(Record, kw_only=True):
     """If none did: how long the lease had left when the replica failed, or 0 if the data does not show that."""
 
 
+class StackFrame(msgspec.Struct, frozen=True):
+    """A line of the program's own code."""
+
+    file: str
+    """As it was logged. If it `is_installed`, from site-packages or node_modules on."""
+    line: int
+    function: str = ""
+    code: str = ""
+    is_installed: bool = False
+
+
+class StackTrace(msgspec.Struct, frozen=True):
+    """An error that a program has logged, with the innermost frame first."""
+
+    service: str
+    error: str
+    frames: tuple[StackFrame, ...]
+
+
+MAX_TRIAL_MESSAGES = 2000
+
+
 class Trial(Record, kw_only=True):
     """What the runner saw during one trial."""
 
@@ -396,6 +418,19 @@ class Trial(Record, kw_only=True):
     messages: list[int] = []
     second_messages: list[int] = []
     """The IDs of all its messages, and of those of the second request of a race."""
+    stacks: list[StackTrace] = []
+    retry_stacks: list[StackTrace] = []
+    """Those that were logged until the client's first retry, and from then on."""
+
+    @property
+    def reset_for_stacks(self) -> dict[str, Any] | None:
+        """The fault that may make a program log where it sends the message of this trial, if that is not known.
+
+        A race logs nothing, nor does a program that is killed. The crash of a server makes all its callers log.
+        """
+        if "when" not in self.fault or (self.stacks and not self.race and self.fault.get("kind") != "crash"):
+            return None
+        return {"kind": "reset", "request": self.requests[0], "when": self.fault["when"]}
 
     @property
     def until(self) -> str:
@@ -443,6 +478,12 @@ class RestartSampled(RunnerEvent):
 
     service: str
     changes: list[Change]
+
+
+class ResetTried(RunnerEvent):
+    """A connection was reset only to get a stack trace. This trial is not judged."""
+
+    trial: Trial
 
 
 class TrialEnded(RunnerEvent):

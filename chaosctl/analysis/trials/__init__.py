@@ -19,6 +19,8 @@ violations of it in 12 shops.
     wording     differences.py    a mismatch as a table
                 symptoms.py       an anomaly in sentences, the *harm* first: its *symptom*
                 takeovers.py      what happened while a replica was away
+                places.py         where to look: statements, commits and stack traces
+                remedies.py       the usual remedy for each kind
     deciding    judge.py          the verdict on one trial
                 causes.py         groups the trials that went wrong
                 findings.py       decides on each group, after its repetition

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import Trial, WarmUp, route_of
 from chaosctl.analysis.trials.judge import Judgement
+from chaosctl.analysis.trials.remedies import remedy_for
 from chaosctl.analysis.trials.symptoms import Harm, Symptom, SymptomKind
 from chaosctl.experiment.validation.effects import MISSING_REASON
 from chaosctl.experiment.values import toml_text
@@ -60,6 +61,7 @@ class Suspect(msgspec.Struct, frozen=True, kw_only=True):
     cause: Cause
     key: Cause
     """What a line of `[expect.accept]` must name."""
+    remedy: str = ""
     is_cut_short: bool = False
     run: int = 0
     position: int = 0
@@ -105,6 +107,7 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
         symptom=symptom,
         cause=_narrowed(cause, trial, symptom, warm_up),
         key=key,
+        remedy=remedy_for(symptom, trial, warm_up),
         is_cut_short=trial.is_cut_short,
     )
 

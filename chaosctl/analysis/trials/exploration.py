@@ -23,6 +23,7 @@ from chaosctl.analysis.trials.differences import names_text
 from chaosctl.analysis.trials.findings import count_endings, findings_of
 from chaosctl.analysis.trials.holds import not_outlasted
 from chaosctl.analysis.trials.judge import Judge, Judgement, judge_trials
+from chaosctl.analysis.trials.places import with_places
 from chaosctl.analysis.trials.takeovers import takeover_remarks, untested_failovers
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
@@ -78,7 +79,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         not_tried=not_tried,
         resume_command=search.resume_command,
         endings=count_endings(judgements, warm_up, expect.accept),
-        findings=findings,
+        findings=_with_places(findings, search, runs),
         accepted=list(_accepted_lines(expect.accept, accepted)),
         remarks=[*_half_done(judgements), *search.remarks, *takeover_remarks(trials, warm_up), *_remarks(judgements)],
         gaps=gaps,
@@ -123,6 +124,11 @@ def _searching(search: Search) -> list[int]:
     """Return the numbers of the runs that have trials of the plan. If none has, the last shows the warm-up."""
     numbers = [number for number, run in enumerate(search.runs) if run.trials and not run.repeats]
     return numbers or [len(search.runs) - 1]
+
+
+def _with_places(findings: list[Finding], search: Search, runs: Sequence[StoredRun]) -> list[Finding]:
+    paths, recordings = [run.path for run in search.runs], [run.recording for run in runs]
+    return [with_places(finding, recordings[paths.index(finding.run)], recordings) for finding in findings]
 
 
 def _decide(

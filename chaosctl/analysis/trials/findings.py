@@ -101,6 +101,7 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
         details=[*symptom.details, *_doubts(first, group, repeated, search)],
         subjects=symptom.subjects,
         rows=_rows(first),
+        remedy=first.remedy,
         file=search.tests.get(first.name, ""),
         run=search.runs[first.run].path,
         trial=first.position,

@@ -1,6 +1,5 @@
 """Words an anomaly, and says how certain it is."""
 
-import re
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import Literal, NamedTuple
@@ -8,6 +7,7 @@ from typing import Literal, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.scenario_output import failed_assertion
 from chaosctl.analysis.history.trials import TracedId, Trial
 from chaosctl.analysis.trials.attempts import Between, endings_around
 from chaosctl.analysis.trials.checks import Anomaly, Name
@@ -299,7 +299,7 @@ def _facts(anomaly: Anomaly, differences: list[Difference], case: Case) -> dict[
         "difference": differences[0].sentence.format(anomaly.ending) if differences else "",
         "sent": _how_sent(trial),
         "outage": "was stuck until restarted" if trial.outage and trial.outage.did_restart_help else "did not recover",
-        "assertion": _assertion(trial.scenario_output or []),
+        "assertion": failed_assertion(trial.scenario_output or []),
         "statuses": " and ".join(answer.status for answer in trial.answers),
         "serial": " and ".join(answer.status for sample in case.orders[0][:1] for answer in sample.answers),
     }
@@ -318,7 +318,7 @@ def _details(anomaly: Anomaly, case: Case) -> list[str]:
     if trial.outage and anomaly.name in ("stuck", "stuck before"):
         return [trial.outage.what]
     if trial.scenario_output is not None and anomaly.name == "scenario fails":
-        return [f"{_how_sent(trial)}. The scenario went on, and ended with:", *trial.scenario_output]
+        return [f"{_how_sent(trial)}. The scenario went on, and printed:", *trial.scenario_output]
     if anomaly.name in _ADVICE:
         return list(_ADVICE[anomaly.name])
     # A row less than after two requests looks like a correct retry, unless we show what was doubled.
@@ -346,10 +346,3 @@ def _how_sent(trial: Trial) -> str:
     }
     stall = f", with a stall of {trial.held_s:.0f} s that outlasted its lock" if trial.expired_lock else ""
     return f"{trial.requests[0]}, {how[trial.race]}{stall}"
-
-
-def _assertion(lines: list[str]) -> str:
-    # A bare "AssertionError" says less than the statement above it.
-    errors = [line for line in lines if re.search(r"(?i)assert|error|expected", line) and " " in line.strip()]
-    marked = [line.removeprefix("E ") for line in lines if line.startswith("E ")]  # As pytest prints an assertion.
-    return (marked[:1] or errors[-1:] or lines[-1:] or ["It printed nothing."])[0].strip()

@@ -1,17 +1,21 @@
 """The exploration of an application for CI: JUnit's test cases, GitHub's annotations, and its summary."""
 
 from collections.abc import Iterator
+from contextlib import suppress
+from itertools import product
 from pathlib import Path
 from xml.etree.ElementTree import Element, SubElement
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, TriedRequest
+from chaosctl.analysis.history.trials import StackFrame
 from chaosctl.reports.ci.github import format_annotation
 from chaosctl.reports.searches import findings_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.text import printable
 
 SUMMARY_COLUMNS = 110
+MAX_SOURCE_CHARS = 1 << 20
 
 
 def test_cases(exploration: ApplicationExploration) -> Iterator[Element]:
@@ -25,15 +29,38 @@ def test_cases(exploration: ApplicationExploration) -> Iterator[Element]:
     yield from (_request_case(exploration, request) for request in exploration.requests)
 
 
-def annotations(exploration: ApplicationExploration, file: str) -> list[str]:
-    """Return an annotation for each finding of an unexpected result, and at least one."""
+def annotations(exploration: ApplicationExploration, file: str, repository: Path) -> list[str]:
+    """Return an annotation for each finding of an unexpected result, and at least one.
+
+    It is at the innermost logged line that the repository has, or else at the application's `file` there.
+    """
     if exploration:
         return []
-    notes: list[tuple[str, str, str]] = [
-        (finding.verdict, finding.cause, "\n".join(map(printable, _lines(finding)))) for finding in exploration.findings
-    ]
-    notes = notes or [(exploration.verdict, exploration.experiment, printable(exploration.why))]
-    return [format_annotation(verdict, file, 1, printable(title), text) for verdict, title, text in notes]
+    notes = []
+    for finding in exploration.findings:
+        frames = [frame for trace in finding.stacks[:1] for frame in trace.frames]
+        places = (place for frame in frames for place in _places_of(frame, repository.resolve(), Path(file).parent))
+        text = "\n".join(map(printable, _lines(finding)))
+        notes.append(format_annotation(finding.verdict, *next(places, (file, 1)), printable(finding.cause), text))
+    title = printable(exploration.experiment)
+    return notes or [format_annotation(exploration.verdict, file, 1, title, printable(exploration.why))]
+
+
+def _places_of(frame: StackFrame, repository: Path, project: Path) -> Iterator[tuple[str, int]]:
+    """Yield a frame's place in the repository. For a copy, as in a container, that line must have the logged code."""
+    logged = Path(frame.file)
+    tails = [Path(*logged.parts[start:]) for start in range(1 if frame.is_installed else len(logged.parts))]
+    for folder, tail in product((project, project / "src", Path(), Path("src")), tails):
+        with suppress(OSError, ValueError, RuntimeError):
+            path = (repository / folder / tail).resolve()
+            if path.is_relative_to(repository) and path.is_file() and (tail.is_absolute() or _has_code(path, frame)):
+                yield str(path.relative_to(repository)), frame.line
+
+
+def _has_code(path: Path, frame: StackFrame) -> bool:
+    with path.open(encoding="utf-8") as source:
+        lines = source.read(MAX_SOURCE_CHARS).split("\n")[frame.line - 1 : frame.line]
+    return bool(frame.code) and any(line.strip().startswith(frame.code) for line in lines)
 
 
 def markdown(exploration: ApplicationExploration, folder: Path) -> str:
@@ -62,5 +89,6 @@ def _request_case(exploration: ApplicationExploration, request: TriedRequest) ->
 def _lines(finding: Finding) -> Iterator[str]:
     yield finding.title
     yield f"Fault: {finding.faults[0]}"
+    yield from findings_text.where_to_look(finding)
     yield from findings_text.explanation(finding)
     yield from (f"{heading}: {line}" for heading, line in findings_text.lines_to_copy(finding))

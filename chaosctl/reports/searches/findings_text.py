@@ -22,7 +22,8 @@ from pathlib import Path
 from textwrap import fill
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, LoggedTrace
+from chaosctl.analysis.history.trials import StackFrame
 from chaosctl.analysis.trials.causes import accept_line
 from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.searches import Headline, search_headline
@@ -37,6 +38,7 @@ MAX_OTHER_FAULTS = 3
 MAX_GAPS = 8
 MAX_NAMES = 4
 MAX_REASONS = 4
+MAX_FRAMES = 10
 
 MAX_COPIED_CHARS = 4000
 
@@ -53,6 +55,7 @@ def render(
         lines += _wrap_indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
         lines += ["", *_table(finding.rows)] if finding.rows else []
         lines += ["", *(f"  {line}" for line in diagram_lines(diagram, symbols, width - 2)), ""]
+        lines += _wrap_indented(where_to_look(finding), width, hang=8)
         lines += _wrap_indented(explanation(finding), width)
         lines += [f"  {heading}: {printable(line, MAX_COPIED_CHARS)}" for heading, line in lines_to_copy(finding)]
 
@@ -87,6 +90,39 @@ def tried_rows(exploration: ApplicationExploration) -> list[tuple[str, ...]]:
     columns = 4 if any(request.left for request in exploration.requests) else 3
     rows = [(each.name, str(each.faults), str(each.races), str(each.left)) for each in exploration.requests]
     return [row[:columns] for row in [("Tried", "faults", "races", "not run"), *rows]]
+
+
+def where_to_look(finding: Finding) -> Iterator[str]:
+    """Yield the statements, the stack traces and the remedy as lines of text."""
+    if finding.statements:
+        yield f"{finding.commits} The deciding statements:".lstrip()
+    for each in finding.statements:
+        yield f"  {each.sender} -> {each.receiver}: {each.text}" + (f"  [{each.note}]" if each.note else "")
+    for trace in finding.stacks:
+        yield trace_heading(trace)
+        shown = sorted(trace.frames, key=lambda frame: frame.is_installed)[:MAX_FRAMES]
+        for frame in sorted(shown, key=trace.frames.index):
+            function, code = frame.function and f" in {frame.function}", frame.code and f": {frame.code}"
+            yield f"  {place_of(frame)}{function}{code}"
+        if left_out := len(trace.frames) - len(shown):
+            yield f"  {left_out} more in explore.json"
+    yield from advice(finding)
+
+
+def trace_heading(trace: LoggedTrace) -> str:
+    error = f'"{trace.error}"' if trace.error else "an error"
+    return f"{trace.service} logged {error} {trace.occasion}, at:"
+
+
+def place_of(frame: StackFrame) -> str:
+    return f"{frame.file.removeprefix(f'{Path.cwd()}/')}:{frame.line}"
+
+
+def advice(finding: Finding) -> Iterator[str]:
+    if not (finding.stacks or finding.question):
+        yield "No line of code is known. That needs a stack trace of Python or Node, on stdout or stderr."
+    if finding.remedy:
+        yield f"The usual remedy: {finding.remedy}"
 
 
 def explanation(finding: Finding) -> Iterator[str]:
@@ -148,8 +184,15 @@ def _truncate(lines: list[str], limit: int) -> list[str]:
     return [*lines[:limit], f"{len(lines) - limit} more in explore.json"]
 
 
-def _wrap_indented(sentences: Iterable[str], width: int) -> list[str]:
+def _wrap_indented(sentences: Iterable[str], width: int, hang: int = 4) -> list[str]:
     return [
-        fill(printable(text, MAX_COPIED_CHARS), width, initial_indent="  ", subsequent_indent="    ")
+        fill(
+            printable(text, MAX_COPIED_CHARS),
+            width,
+            initial_indent="  ",
+            subsequent_indent=" " * hang,
+            break_long_words=False,
+            break_on_hyphens=False,
+        )
         for text in sentences
     ]

@@ -32,16 +32,30 @@ FAULT_REMARKS = {"reset": "connection reset", "delay": "delayed", "partition": "
 
 def diagram_of_request(flow: RequestFlow) -> Diagram:
     """Return the diagram of a request's messages, and of the faults that they met."""
-    shown = [step for step in flow.steps if not _is_left_out(step)]
+    shown, notes = _without_equal_retries([step for step in flow.steps if not _is_left_out(step)])
     steps: list[Step] = []
     for link, group in groupby(shown, key=partial(_foldable_link, folds_writes=len(shown) > ROWS)):
         if link:
             steps.append(_folded([hop for hop in group if isinstance(hop, Hop)]))
         else:
             steps += [_arrow(step) if isinstance(step, Hop) else _fault_note(step) for step in group]
+    steps = sorted([*steps, *notes], key=lambda step: step.time_ns)
     services = dict.fromkeys(name for step in steps for name in step.lifelines)
     caption = printable(f"Request {flow.id}. Routine answers and other requests are left out.")
     return Diagram([Lifeline(service) for service in services], steps, caption)
+
+
+def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | FaultPeriod], list[Note]]:
+    """Return the steps without the retries that are like the one before, and a note in place of each series."""
+    hops = [step for step in steps if isinstance(step, Hop)]
+    retries = [list(group) for attempt, group in groupby(hops, key=lambda hop: hop.attempt) if attempt]
+    left_out, notes = set[int](), []
+    for _, series in groupby(retries, key=lambda retry: [(hop.sender, hop.label, hop.fate) for hop in retry]):
+        if equal := list(series)[1:]:
+            left_out.update(retry[0].attempt for retry in equal)
+            text = f"{len(equal)} more {'retry' if len(equal) == 1 else 'retries'} with the same messages"
+            notes.append(Note(time_ns=equal[0][0].start_ns, text=text, kind="event", rank=Rank.ESSENTIAL))
+    return [step for step in steps if not (isinstance(step, Hop) and step.attempt in left_out)], notes
 
 
 def _is_left_out(step: Hop | FaultPeriod) -> bool:
@@ -55,7 +69,7 @@ def _fault_note(fault: FaultPeriod) -> Note:
 
 def _foldable_link(step: Hop | FaultPeriod, *, folds_writes: bool) -> tuple[str, str] | None:
     """Return the link of a message that may share a row with its neighbours: a read, or a write before a commit."""
-    if isinstance(step, FaultPeriod) or step.fault or step.commits or step.is_answer or step.is_clue:
+    if isinstance(step, FaultPeriod) or step.is_hit or step.commits or step.is_answer or step.is_clue:
         return None
     is_foldable = step.sender != CLIENT and (folds_writes or step.label.startswith("SELECT"))
     return (step.sender, step.receiver) if is_foldable else None
@@ -98,8 +112,8 @@ def _remark(hop: Hop) -> str:
 
 
 def _rank(hop: Hop) -> Rank:
-    if hop.fault or (hop.is_clue and not hop.label.startswith("SELECT")):
+    if hop.is_hit or hop.is_deciding:
         return Rank.ESSENTIAL
-    if hop.is_clue or CLIENT in (hop.sender, hop.receiver):
+    if (hop.is_clue and not hop.label.startswith("SELECT")) or CLIENT in (hop.sender, hop.receiver):
         return Rank.TURN
-    return Rank.CLUE if hop.commits else Rank.STEP
+    return Rank.CLUE if hop.commits or hop.is_clue else Rank.STEP

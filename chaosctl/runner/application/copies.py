@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned
 from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.history.scenario_output import failed_assertion
 from chaosctl.experiment.model import WorkloadTable
 from chaosctl.runner.application.relay import Relay, is_from_scenario
 from chaosctl.runner.application.scenario import MAX_REQUESTS, Copy, Request
@@ -228,5 +229,6 @@ def _why_failed(copy: Copy, log: _CopyLog) -> str:
     if log.hang:
         return log.hang
     if copy.exit_status:
-        return ": ".join([f"it ended with status {copy.exit_status}", *copy.last_output()[-1:]])
+        output = copy.last_output()
+        return f"it ended with status {copy.exit_status}" + (f": {failed_assertion(output)}" if output else "")
     return ""

@@ -19,6 +19,7 @@ FIRST_LINES, LAST_LINES = 3, 5
 """Per node. Some languages print the cause first, and others last."""
 
 MAX_LINE_CHARS = 200
+MAX_READ_BYTES = 1 << 20
 
 LOG_DELAY_S = 0.5
 """Many servers log an error after they have answered, and the lines of a container take a moment more."""
@@ -34,6 +35,16 @@ class LogMark:
         for node in members.names:
             log = members.data_directory(node).with_name("stderr.log")
             self._offsets[log] = log.stat().st_size if log.exists() else 0
+
+    def lines_until(self, end: "LogMark", node: str) -> list[str]:
+        """Return what a node has logged between two moments, or the start of that."""
+        log = next(log for log in self._offsets if log.parent.name == node)
+        try:
+            with log.open("rb") as file:
+                start = file.seek(self._offsets[log])
+                return file.read(min(end._offsets[log] - start, MAX_READ_BYTES)).decode(errors="replace").splitlines()
+        except OSError:
+            return []
 
     def lines(self) -> list[str]:
         """Return a few of the lines that were logged since, such as "api: KeyError: 'cart'". Secrets are masked."""

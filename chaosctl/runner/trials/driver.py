@@ -15,6 +15,7 @@ A failover takes steps 2 to 4 twice: while a replica is away, and when it is bac
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -22,18 +23,28 @@ from typing import NamedTuple, Protocol
 import trio
 
 from chaosctl.analysis.history.event_types.runner import NotTried
-from chaosctl.analysis.history.trials import Absence, Outage, RestartSampled, Trial, TrialEnded, WarmedUp, WarmUp
+from chaosctl.analysis.history.trials import (
+    Absence,
+    Outage,
+    ResetTried,
+    RestartSampled,
+    Trial,
+    TrialEnded,
+    WarmedUp,
+    WarmUp,
+)
 from chaosctl.analysis.trials.judge import Judgement
 from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.experiment.model import FaultTable, Race
 from chaosctl.experiment.services.default_plan import OUTAGE_S
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import Range
-from chaosctl.faults.link_faults import Delay
+from chaosctl.faults.link_faults import Delay, Reset
 from chaosctl.faults.node_faults import Pause
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
+from chaosctl.runner.application.logs import LOG_DELAY_S
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.trials.background import Background
 from chaosctl.runner.trials.changes import ChangeWatcher
@@ -46,7 +57,9 @@ from chaosctl.runner.trials.probes import Probes, needs_probes
 from chaosctl.runner.trials.replicas import Replicas
 from chaosctl.runner.trials.resampling import Order, Resampler
 from chaosctl.runner.trials.samples import Sampler, WaitingCopies
+from chaosctl.runner.trials.stacks import StackWatcher
 from chaosctl.runner.trials.warm_up import MAX_OUTCOME_ATTEMPTS, WarmUpRun
+from chaosctl.support.units import NS_PER_S
 
 STUCK = "stuck"
 """Among the known causes: an outage has had the whole time."""
@@ -102,17 +115,18 @@ class Trials:
             self._background = Background(self._sampler)
             self._replicas = Replicas(self._sampler, self._background.polls)
             self._resampler = Resampler(self._sampler, self._replicas, self._renew_programs)
+            self._stacks = StackWatcher(self.client)
             warm_up = WarmUpRun(self._sampler, self._background, self._say)
             await warm_up.discover_steps()
             if queue:
                 queue.is_up(None)
             await warm_up.learn()
             self._replicas.learn()
+            self._stacks.learn()
             journal.event(WarmedUp, warm_up=self._judge.warm_up)
             if queue:
                 queue.is_up(self._judge.warm_up)
-            while queue and not self._is_broken and (queued := await queue.take()):
-                queue.done(queued, await self._repeat(*queued), is_broken=self._is_broken)
+                await self._serve(queue)
 
             faults = self.application.experiment.faults
             for name, fault in zip(fault_names(faults), faults, strict=True):
@@ -120,6 +134,16 @@ class Trials:
                     journal.event(NotTried, fault=name, why="the application did not recover from an earlier fault")
                 else:
                     await self._repeat(fault.model_copy(update={"name": name}), set())
+
+    async def _serve(self, queue: TrialQueue) -> None:
+        confirmed = []
+        while not self._is_broken and (queued := await queue.take()):
+            judgement = await self._repeat(*queued)
+            queue.done(queued, judgement, is_broken=self._is_broken)
+            if queued.fault.count and judgement.symptom:  # Only the repetition of a suspect has a count.
+                confirmed.append(judgement.trial)
+        for trial in confirmed:
+            await self._reset_for_stacks(trial)
 
     def _say(self, activity: str) -> None:
         if self.queue:
@@ -146,6 +170,26 @@ class Trials:
             if trial.missed or judgement.symptom:
                 break
         return judgement
+
+    async def _reset_for_stacks(self, confirmed: Trial) -> None:
+        """Make a program log where it sends a message. Nothing waits for late work, so no judged trial may follow."""
+        table = confirmed.reset_for_stacks
+        if table is None or self._is_broken or any(each.fault == table for each in self._judge.trials):
+            return
+        self._say("resetting a connection, to get a stack trace")
+        trial = Trial(name=f"stack trace for {confirmed.name}", fault=table, requests=[])
+        fault = Reset.model_validate(table | {"name": trial.name})
+        with suppress(Diverged, _Impossible):
+            async with self._sampler.copies_at(self._steps_of(trial), None) as copies:
+                injection = Injection(trial, copies, self._sampler, self.schedule)
+                with self._stacks.watching(trial):
+                    await injection.run(fault, None)
+                    await self.client.clock.sleep(round(LOG_DELAY_S * NS_PER_S))
+                await injection.read()
+        self.application.judged_ids.update(trace.id for trace in trial.traces)
+        self.application.journal.event(ResetTried, trial=trial)
+        await self._sampler.branches.clean_up(trial)
+        await self._probe(trial, {STUCK})
 
     def _record(self, trial: Trial) -> Judgement:
         self.application.journal.event(TrialEnded, trial=trial)
@@ -257,9 +301,10 @@ class Trials:
         since_ns = clock.now_ns()
         injection = Injection(trial, copies, self._sampler, self.schedule)
         failover = Failover(fault, trial, self._replicas, self.schedule, known_causes) if trial.is_failover else None
-        await injection.run(await self._replicas.aimed_at_one(fault), failover)
-        self._last_fault = None if trial.missed else (trial, clock.now_ns())
-        symptom = await self._wait_for_work(fault, injection, known_causes)
+        with self._stacks.watching(trial):
+            await injection.run(await self._replicas.aimed_at_one(fault), failover)
+            self._last_fault = None if trial.missed else (trial, clock.now_ns())
+            symptom = await self._wait_for_work(fault, injection, known_causes)
         is_wrong = symptom is not None and not symptom.is_question
 
         is_sent_once = (

@@ -9,7 +9,7 @@ the message, so that a second request runs in the middle of the first:
 
 import trio
 
-from chaosctl.analysis.history.trials import TracedId, Trial
+from chaosctl.analysis.history.trials import MAX_TRIAL_MESSAGES, TracedId, Trial
 from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -26,8 +26,6 @@ MAX_RETRIES = 4
 
 LOCK_WAIT_NS = 250 * NS_PER_MS
 """A request that has had no answer from a server for this long waits for a lock."""
-
-MAX_RECORDED_MESSAGES = 2000
 
 FIRST, SECOND = 0, 1
 """The two requests of a race, which are also the replicas that get them."""
@@ -91,7 +89,7 @@ class Injection:
             for trace in sampler.new_traces(self.known_ids) + damaged
         ]
         activity = self._client.activity_since(self.since_ns)
-        trial.messages = [message.id for message in activity[:MAX_RECORDED_MESSAGES]]
+        trial.messages = [message.id for message in activity[:MAX_TRIAL_MESSAGES]]
         trial.has_deadlock = any(message.is_deadlock for message in activity)
         return sampler.judge.judge(trial).symptom
 
@@ -233,7 +231,7 @@ class Injection:
             during_hold += _rest_of_second(during_hold, later, replies[SECOND])
         else:
             self.trial.has_stale_write = self._hold.has_stale_write(later)
-        self.trial.second_messages = [message.id for message in during_hold[:MAX_RECORDED_MESSAGES]]
+        self.trial.second_messages = [message.id for message in during_hold[:MAX_TRIAL_MESSAGES]]
 
     async def _wait_for_second(self, replies: dict[int, Reply], since_ns: int) -> None:
         """Wait until the second request of a race has ended, or seems to wait for the first."""

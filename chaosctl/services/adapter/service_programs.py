@@ -104,6 +104,7 @@ def _start_process(command: list[str], system: System) -> Process:
     folder = system.working_folder or str(Path.cwd())
     variables = {name: value for name, value in os.environ.items() if name != SETTINGS_VARIABLE}
     variables.update(system.environment)
+    variables.setdefault("PYTHONUNBUFFERED", "1")  # Or the stack trace of one trial is logged during a later one.
     variables["PWD"] = folder
     try:
         # Our stdout belongs to the runner, so the program's goes to the node's log.

@@ -67,6 +67,9 @@ def test_the_last_seat_is_sold_twice_and_the_report_shows_the_race():
     assert "tickets gained 2 rows. One after the other, it gains 1 row." in finding["title"]
     report = run_chaosctl("report").stdout
     assert all(text in report for text in ("first", "second", "(held)", f'"{finding["keys"][0]}" = "WHY"'))
+    assert "INSERT INTO tickets" in report
+    innermost = finding["stacks"][0]["frames"][0]
+    assert "INSERT INTO tickets" in Path(innermost["file"]).read_text().splitlines()[innermost["line"] - 1]
 
 
 HANGS_AT_A_POST = """

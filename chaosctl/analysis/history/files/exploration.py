@@ -14,6 +14,7 @@ import msgspec
 from chaosctl.analysis.history.files.folder import read_json, safe_join, validate_json
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.request_flow import RequestFlow, trial_flow
+from chaosctl.analysis.history.trials import StackTrace
 
 SEARCH_FILE = "search.json"
 EXPLORATION_FILE = "explore.json"
@@ -76,6 +77,24 @@ class Search(msgspec.Struct, kw_only=True):
     wall_s: float = 0.0
 
 
+class Statement(msgspec.Struct):
+    """A message that decides a finding. In a race, its `sender` is the "first" or the "second" request."""
+
+    sender: str
+    receiver: str
+    text: str
+    """Its SQL without values, or else its label."""
+    note: str
+    """What became of it."""
+
+
+class LoggedTrace(StackTrace, frozen=True):
+    """A stack trace of a finding."""
+
+    occasion: str
+    """Such as "during the retry"."""
+
+
 class Finding(msgspec.Struct, kw_only=True):
     """Trials that went wrong for the same cause."""
 
@@ -95,6 +114,11 @@ class Finding(msgspec.Struct, kw_only=True):
     """The tables, stubs and effects that are wrong."""
     rows: list[tuple[str, str, str]] = []
     """A heading, and then each value that differs: its name, what the trial left, and what a sample leaves."""
+    statements: list[Statement] = []
+    commits: str = ""
+    """A sentence on which of the request's usual commits have lasted."""
+    stacks: list[LoggedTrace] = []
+    remedy: str = ""
     file: str = ""
     """The regression test, if its trial has gone wrong again on new servers."""
     run: list[str] = []

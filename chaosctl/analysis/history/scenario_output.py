@@ -1,0 +1,57 @@
+"""Finds the failed assertion in what a scenario has printed. Most test runners end with statistics, far below it."""
+
+import re
+from collections.abc import Sequence
+
+MAX_LINES = 12
+LINES_ABOVE = 5
+MAX_LINE_CHARS = 400
+MAX_FURTHER_LINES = 3
+
+_FAILURES = [
+    (r"^E +(\S.*)", 0),  # pytest
+    (r"^\s+error: (?:\|-|'?(.*?)'?)$", 0),  # TAP, as from node --test
+    (r"^\s*(?:Error: )?(expect\(.*\)\.\w+.*?)(?: //.*)?$", 0),  # Jest and Playwright
+    (r"^\s*(?:[0-9]+\. +)?([\w.]*Assertion\w*(?: \[\w+\])?[: ] *\S.*)", 0),  # unittest, Mocha, Vitest, JUnit, Newman
+    (r"^\s*(\w+_test\.go:[0-9]+:.*|Failure/Error:.*|error: Assert.*|✗ .*)", 0),  # Go, RSpec, Hurl, k6
+    (r"^\s*([\w.]*(?:Error|Exception): .*)", -1),
+    (r"(?i)^(?=\s*\S+ +\S)(.*(?:assert|error|expected).*)", -1),  # The statement above a bare "AssertionError".
+    (r"^\s*(not ok .*)", 0),
+    (r"(.+)", -1),
+]
+"""The most certain pattern first, each with whether its first or its last match counts."""
+
+_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+_NOISE = re.compile(r"^\s*(at .*:[0-9]+\)?( \{)?|.*\(node:.*|(duration_ms|failureType): .*|[-|^~ ]*)$")
+_VALUES = re.compile(r"(?i)^\s*(expected|received|got)\b[\w ]*:|actual value|\| +(actual|expected):")
+_END_OF_MESSAGE = re.compile(r"^\s*(code|name|stack|generatedMessage): |^\s*\.\.\.$")
+
+
+def excerpt(output: str) -> list[str]:
+    """Return a few lines around the failure, or else the last ones."""
+    lines = [line[:MAX_LINE_CHARS] for line in _COLOUR.sub("", output).splitlines()]
+    lines = [line for line in lines if not _NOISE.match(line)]
+    start = max(0, min(_failure(lines)[0] - LINES_ABOVE, len(lines) - MAX_LINES))
+    return lines[start : start + MAX_LINES]
+
+
+def failed_assertion(lines: Sequence[str]) -> str:
+    """Return what has failed as one line, with the values that a runner prints below it."""
+    position, text = _failure(lines)
+    parts = [text]
+    for line in lines[position + 1 :]:
+        if _END_OF_MESSAGE.match(line) or len(parts) > MAX_FURTHER_LINES:
+            break
+        is_values = _VALUES.search(line)
+        if is_values or not text or parts[-1].endswith(":"):
+            parts.append(line.strip(" |^"))
+    return " ".join(" ".join(parts).split()) or "It printed nothing."
+
+
+def _failure(lines: Sequence[str]) -> tuple[int, str]:
+    for pattern, choice in _FAILURES:
+        matches = [(position, found) for position, line in enumerate(lines) if (found := re.match(pattern, line))]
+        if matches:
+            position, found = matches[choice]
+            return position, (found[1] or "").strip()
+    return 0, ""

@@ -1,0 +1,60 @@
+"""The usual remedy for each kind of symptom. A question has none, because it may be no bug."""
+
+from chaosctl.analysis.history.trials import Trial, UsualMessage, WarmUp
+from chaosctl.analysis.trials.normal import is_among
+from chaosctl.analysis.trials.symptoms import Symptom, SymptomKind
+
+_ONE_TRANSACTION = "Make these writes in one transaction, and answer with a success only after its commit."
+_OUTBOX = "Commit a record of the remaining work with the data (an outbox), and retry that work until it is confirmed."
+_ROW_LOCK = "Take a row lock before the read (SELECT ... FOR UPDATE), or let one UPDATE or a unique constraint decide."
+_ATOMIC_COMMAND = "Check and write in one atomic command or script, or hold a lock across both."
+_CACHE = "If one store is a cache, clear it after the commit and version its keys. Otherwise, hold a lock across both."
+_FENCING = "Give each holder of the lock or lease a fencing token, and let the write refuse an old one."
+_DURABLE = "Let the server sync to disk before it confirms, or keep this data in one that does."
+_LATE_ACK = "Commit the job with its data (an outbox), and acknowledge it only after its work is committed."
+_CURSOR = (
+    "Let the reader mark each row as done, because rows can be committed in another order than that of their keys."
+)
+
+_BY_KIND: dict[SymptomKind, str] = {
+    "harms others": "Limit each cleanup and recovery to the rows of its own request.",
+    "stuck": "Reconnect after an error, give each wait a timeout, and release connections and locks on every path.",
+    "in doubt": "Store the decision before the second phase, and let a recovery end each prepared branch.",
+    "doubled": "Give the work an idempotency key, and store it under a unique constraint together with the effect.",
+    "deadlock": "Take locks in the same order everywhere, and retry the transaction after a deadlock.",
+    "refused": "Retry the transaction after a conflict, or answer with 409.",
+    "hangs": "Set a timeout on that call.",
+    "not undone": "Record each step before it starts, and retry its compensation until that is confirmed.",
+    "unfinished": "Let a recovery job finish or undo the rows that stay in this state.",
+    "stays wrong": "After an error, roll back or discard the connection, and reset what the program keeps in memory.",
+}
+
+
+def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
+    """Return one sentence, or "" for a question."""
+    if symptom.is_question:
+        return ""
+    crashed = warm_up.services.get(str(trial.fault.get("target")))
+    if crashed and crashed.why_it_forgets and symptom.kind in ("harms others", "lost"):
+        return _DURABLE
+    if symptom.kind in ("race", "doubled") and (trial.expired_lock or trial.has_stalled_leader):
+        return _FENCING
+    return _BY_KIND.get(symptom.kind) or (_CURSOR if trial.until == "poll" else _for_atomicity(symptom, trial, warm_up))
+
+
+def _for_atomicity(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
+    """A transaction or a row lock helps only within one database."""
+    messages = [message for name in trial.requests for message in warm_up.request(name).messages]
+    commits = [message for message in messages if message.commits and not message.is_answer]
+    if trial.race:
+        return _for_race(symptom, messages)
+    if len({(each.source, each.dest) for each in commits}) == 1 and commits[0].is_sql:
+        return _ONE_TRANSACTION
+    return _LATE_ACK if warm_up.request(trial.requests[0]).is_async else _OUTBOX
+
+
+def _for_race(symptom: Symptom, messages: list[UsualMessage]) -> str:
+    if not any(message.is_sql for message in messages):
+        return _ATOMIC_COMMAND
+    keys = {key for message in messages if not message.is_sql for key in message.writes}
+    return _CACHE if keys and all(is_among(subject, keys) for subject in symptom.subjects) else _ROW_LOCK
