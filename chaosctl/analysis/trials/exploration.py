@@ -49,21 +49,18 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
     requests = _tried_requests(search, warm_up, judgements)
     tested = [warm_up.request(request.name) for request in requests]
 
-    account, checks = Account(expect.ignore), list[CheckResult]()
+    account = Account(expect.ignore)
     gaps = [*_reasons(runs, UnlabelledTraffic), *_missing_trials(search, judgements), *warm_up.gaps]
     gaps += _missed_trials(search, judgements)
     for number in searching:
-        judge, recorded = judged[number]
-        account.add(judge, [request.name for request in requests], [each.trial for each in counted[number]])
-        if counted[number]:
-            gaps += _gaps_of_run(runs[number])
-            checks += [] if search.runs[number].is_disturbed else _other_checks(runs[number], recorded)
+        account.add(judged[number][0], [each.name for each in requests], [each.trial for each in counted[number]])
+        gaps += _gaps_of_run(runs[number]) if counted[number] else ()
     gaps = list(dict.fromkeys([*gaps, *account.gaps]))
     notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused)]
     trials = [each.trial for each in judgements]
     notes += [*_timers_not_outlasted(judgements), *untested_failovers(trials, warm_up)]
     tried, not_tried = _count_tried(trials), _not_tried(search, trials)
-    verdict, why = _decide(findings, checks, gaps, tried, accepted.total())
+    verdict, why = _decide(findings, _checks_of_search(search, runs, judged), gaps, tried, accepted.total())
     exit_code = exit_code_for(Verdict(verdict), Verdict(expect.verdict))
     return ApplicationExploration(
         experiment=search.experiment,
@@ -144,6 +141,16 @@ def _decide(
         return "unknown", doubts[0]
     exception = f", except {accepted} with an accepted finding" if accepted else ""
     return "pass", f"All {count_text(tried, 'trial')} ended as without a fault, or were undone{exception}."
+
+
+def _checks_of_search(
+    search: Search, runs: Sequence[StoredRun], judged: list[tuple[Judge, list[Judgement]]]
+) -> list[CheckResult]:
+    checks: list[CheckResult] = []
+    for entry, run, (_judge, recorded) in zip(search.runs, runs, judged, strict=True):
+        if entry.trials and not (entry.repeats or entry.is_disturbed):
+            checks += _other_checks(run, recorded)
+    return checks
 
 
 def _other_checks(run: StoredRun, judgements: list[Judgement]) -> Iterator[CheckResult]:

@@ -321,9 +321,11 @@ class Searcher:
             self._progress.say(self._status())
 
     def _saw_end(self, worker: _Worker, ended: Ended) -> None:
-        if ended.failure or worker.is_disturbed or worker.trial or not worker.is_leaving:
+        reported_count, warm_up = len(worker.done), worker.up and worker.up.warm_up
+        if ended.failure or (warm_up and warm_up.needs_last_readings):
             self._keep_recorded(worker)
-        if not worker.is_disturbed and (not worker.is_leaving or (ended.failure and worker.done_s)):
+        has_lost_trials = len(worker.done) < reported_count
+        if not worker.is_disturbed and (has_lost_trials or not worker.is_leaving or (ended.failure and worker.done)):
             self._saw_failure(worker, ended)
 
     def _saw_failure(self, worker: _Worker, ended: Ended) -> None:

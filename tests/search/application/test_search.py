@@ -8,13 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from chaosctl.analysis.history.files.exploration import PlannedTrial, Search
-from chaosctl.analysis.history.trials import Trial, WarmUp
+from chaosctl.analysis.history.trials import KnownRequest, Trial, UsualMessage, WarmUp
 from chaosctl.analysis.trials.causes import Cause, Suspect
 from chaosctl.analysis.trials.judge import Judgement
 from chaosctl.analysis.trials.symptoms import Symptom
 from chaosctl.search.application import search
 from chaosctl.search.application.instance import Done, Failed, Finish, Job, Up, Waiting
 from chaosctl.search.application.instances import Ended
+from chaosctl.search.application.resume import changes_between
 from chaosctl.search.application.sharing import Shares
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import RunError
@@ -178,3 +179,14 @@ def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
     cluster.failure_rate = 0
     run_search(cluster, disk, workers=1, seconds=0)
     assert disk.record.why_stopped == "--time was over"
+
+
+def test_other_commits_are_a_changed_plan_but_the_noise_of_a_warm_up_is_not():
+    def warm_up(*labels, pause_s=0.0, is_async=False):
+        commits = [UsualMessage(source="api", dest="db", label=label, commits=True) for label in labels]
+        return WarmUp(requests=[KnownRequest(name="pay", messages=commits, is_async=is_async)], work_pause_s=pause_s)
+
+    old = warm_up("INSERT orders", "INSERT feed")
+    assert not list(changes_between(old, warm_up("INSERT feed", "SET cache", "INSERT orders", pause_s=1)))
+    assert not list(changes_between(old, warm_up("INSERT orders", is_async=True)))
+    assert list(changes_between(old, warm_up("INSERT orders"))) == ["pay no longer has api -> db: INSERT feed"]
