@@ -17,7 +17,7 @@ from chaosctl.analysis.trials.holds import how_held
 from chaosctl.analysis.trials.takeovers import absence_details
 
 LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
-DEADLINE_ADVICE = "It was still missing when chaosctl stopped waiting. If it may take longer, raise expect.deadline."
+DEADLINE_ADVICE = "It was still so when chaosctl stopped waiting. If the work may take longer, raise expect.deadline."
 
 SymptomKind = Literal[
     "harms others",
