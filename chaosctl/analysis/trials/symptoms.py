@@ -157,8 +157,6 @@ _WORDS: dict[Name, _Words] = {
     ),
 }
 
-_BETWEEN = "{sent}: the failed attempt left changes in {changed}, but did not finish its work in {lacking}."
-
 _ADVICE: dict[Name, list[str]] = {
     "refused": ["A client does not repeat a request after that status. It would after 409."],
     "in doubt": [
@@ -240,7 +238,10 @@ def _harm_to_rows(anomaly: Anomaly, differences: list[Difference], case: Case) -
 
 def _title_between(between: Between, case: Case) -> str:
     changed, lacking = (_places_text(differences_of(fit.wrong, fit.usual, case)) for fit in between)
-    return _BETWEEN.format(sent=_how_sent(case.trial), changed=changed, lacking=lacking)
+    where = "there" if lacking == changed else f"in {lacking}"
+    return (
+        f"{_how_sent(case.trial)}: the failed attempt left changes in {changed}, but did not finish its work {where}."
+    )
 
 
 def _places_text(lines: list[Difference]) -> str:
