@@ -69,6 +69,10 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
     is_clue: bool
     """Whether it writes what a trial has left wrong, or is the first of its kind to read that."""
 
+    @property
+    def is_read(self) -> bool:
+        return self.label.startswith("SELECT") and not self.commits
+
 
 Step = Hop | FaultPeriod
 """A fault is a step of its own if it hit none of the messages."""

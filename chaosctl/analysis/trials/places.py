@@ -1,6 +1,6 @@
 """Says where to look for the bug of a finding: the deciding statements, the commits that lasted, and stack traces.
 
-No line of code is inferred. A trace was logged in the finding's trial, or after a reset at the very same message.
+No line of code is inferred. A trace was logged in a trial of the finding, or after a reset at the very same message.
 """
 
 from collections import Counter, defaultdict
@@ -17,6 +17,7 @@ from chaosctl.analysis.history.request_flow import CLIENT, Hop, trial_flow
 from chaosctl.analysis.history.trials import (
     MAX_TRIAL_MESSAGES,
     ResetTried,
+    StackFrame,
     StackTrace,
     Trial,
     TrialEnded,
@@ -26,9 +27,9 @@ from chaosctl.analysis.history.trials import (
 from chaosctl.analysis.trials.normal import is_among
 from chaosctl.support.text import plural
 
-MAX_STATEMENTS = 10
+MAX_STATEMENTS = 8
 MAX_UNSENT = 3
-MAX_TRACES = 2
+MAX_TRACES = 3
 
 
 def with_places(finding: Finding, recording: Recording, recordings: Sequence[Recording]) -> Finding:
@@ -48,7 +49,7 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
         finding,
         statements=statements + list(_unsent(calls, usual, finding.subjects, recording))[:MAX_UNSENT],
         commits=commits.sentence(has_retry=len(trial.answers) > 1),
-        stacks=_stacks(trial, recordings),
+        stacks=_stacks(trial, finding.faults, recordings),
     )
 
 
@@ -90,7 +91,7 @@ def _rank(hop: Hop) -> int | None:
         return 0
     if hop.is_deciding and not hop.attempt:
         return 1
-    if hop.is_deciding or (hop.is_clue and not _is_read(hop)):
+    if hop.is_deciding or (hop.is_clue and not hop.is_read):
         return 2
     is_step = hop.commits or not hop.sql or hop.label.startswith(("INSERT", "UPDATE", "DELETE"))
     return 3 if (is_step or hop.label.endswith("FOR UPDATE")) and not hop.attempt else None
@@ -100,17 +101,13 @@ def _reads_before_hold(calls: list[Hop], hit: int) -> Iterator[int]:
     """Yield for each request of a race the read that it may rely on: the last of the held table, or else of any."""
     if not (calls and (fault := calls[hit].fault) and "race" in fault.details):
         return
-    reads = {position: hop.label.split()[1:2] for position, hop in enumerate(calls) if _is_read(hop)}  # With tables.
+    reads = {position: hop.label.split()[1:2] for position, hop in enumerate(calls) if hop.is_read}  # With tables.
     before = [position for position in reads if position < hit]
     of_table = [position for position in before if reads[position] == calls[hit].label.split()[1:2]]
     for read in (of_table or before)[-1:]:
         yield read
         later = [position for position in reads if position > hit and reads[position] == reads[read]]
         yield from sorted(later, key=lambda position: calls[position].sql != calls[read].sql)[:1]
-
-
-def _is_read(hop: Hop) -> bool:
-    return hop.label.startswith("SELECT") and not hop.commits
 
 
 def _unsent(
@@ -190,19 +187,32 @@ def _ranges(numbers: list[int]) -> str:
 # Stack traces.
 
 
-def _stacks(trial: Trial, recordings: Sequence[Recording]) -> list[LoggedTrace]:
-    """Return the traces, the nearest to the fault first."""
+def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> list[LoggedTrace]:
+    """Return the different traces of a finding whose trials have these names. Later ones leave out known callers."""
+    trials = [event.trial for each in recordings for event in events_of(each, TrialEnded)]
+    trials += [event.trial for each in recordings for event in events_of(each, ResetTried)]
+    logged: list[LoggedTrace] = []
+    known: set[StackFrame] = set()
+    for trace, occasion in _traces(trial, names, [each for each in trials if not each.missed]):
+        if new := [position for position, frame in enumerate(trace.frames) if frame not in known]:
+            logged.append(LoggedTrace(trace.service, trace.error, trace.frames[: new[-1] + 1], occasion))
+            known.update(trace.frames)
+    return logged[:MAX_TRACES]
+
+
+def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tuple[StackTrace, str]]:
+    """Yield each trace with its occasion, the nearest to the fault first."""
+    for other in others:
+        if other.fault == trial.reset_for_stacks:
+            yield from ((trace, "after a reset at the same message") for trace in _at_fault(other))
+    yield from ((trace, "in this trial") for trace in _at_fault(trial) + trial.stacks)
+    yield from ((trace, "during the retry") for trace in trial.retry_stacks)
+    for other in others:
+        if other.name in names and other.fault.get("kind") == "reset":
+            yield from ((trace, "in another trial of this finding") for trace in _at_fault(other))
+
+
+def _at_fault(trial: Trial) -> list[StackTrace]:
+    """Return the first trace of the program whose message was hit, if any."""
     when = trial.fault.get("when", {})
-    ends = when.get("from"), when.get("to")
-    found: list[tuple[StackTrace, str]] = []
-    if reset := trial.reset_for_stacks:
-        others = [event.trial for each in recordings for event in events_of(each, TrialEnded)]
-        others += [event.trial for each in recordings for event in events_of(each, ResetTried)]
-        traces = [trace for other in others if other.fault == reset and not other.missed for trace in other.stacks]
-        found += [(trace, "after a reset at the same message") for trace in traces if trace.service in ends][:1]
-    found += [(trace, "in this trial") for trace in sorted(trial.stacks, key=lambda each: each.service not in ends)]
-    found += [(trace, "during the retry") for trace in trial.retry_stacks]
-    different: dict[object, LoggedTrace] = {}
-    for trace, occasion in found:
-        different.setdefault(trace.frames[:1], LoggedTrace(trace.service, trace.error, trace.frames, occasion))
-    return list(different.values())[:MAX_TRACES]
+    return [trace for trace in trial.stacks if trace.service in (when.get("from"), when.get("to"))][:1]

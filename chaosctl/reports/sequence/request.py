@@ -50,12 +50,17 @@ def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | F
     hops = [step for step in steps if isinstance(step, Hop)]
     retries = [list(group) for attempt, group in groupby(hops, key=lambda hop: hop.attempt) if attempt]
     left_out, notes = set[int](), []
-    for _, series in groupby(retries, key=lambda retry: [(hop.sender, hop.label, hop.fate) for hop in retry]):
+    for _, series in groupby(retries, key=_without_reads):
         if equal := list(series)[1:]:
             left_out.update(retry[0].attempt for retry in equal)
-            text = f"{len(equal)} more {'retry' if len(equal) == 1 else 'retries'} with the same messages"
+            text = f"{len(equal)} more {'retry' if len(equal) == 1 else 'retries'} with the same result"
             notes.append(Note(time_ns=equal[0][0].start_ns, text=text, kind="event", rank=Rank.ESSENTIAL))
     return [step for step in steps if not (isinstance(step, Hop) and step.attempt in left_out)], notes
+
+
+def _without_reads(retry: list[Hop]) -> list[object]:
+    """A program that has just started reads more, to fill its caches."""
+    return [(hop.sender, hop.label, hop.fate) for hop in retry if not hop.is_read]
 
 
 def _is_left_out(step: Hop | FaultPeriod) -> bool:
@@ -114,6 +119,6 @@ def _remark(hop: Hop) -> str:
 def _rank(hop: Hop) -> Rank:
     if hop.is_hit or hop.is_deciding:
         return Rank.ESSENTIAL
-    if (hop.is_clue and not hop.label.startswith("SELECT")) or CLIENT in (hop.sender, hop.receiver):
+    if (hop.is_clue and not hop.is_read) or CLIENT in (hop.sender, hop.receiver):
         return Rank.TURN
     return Rank.CLUE if hop.commits or hop.is_clue else Rank.STEP

@@ -57,9 +57,9 @@ _DOUBT = "\x01"
 """Replaces a literal whose end depends on the server's settings, or a nested comment. What follows may be a value."""
 
 _OTHER_VALUE = re.compile(r"(?:\$\?|(?:\b[xbn])?\?|\b[0-9]\w*|\b(?:true|false)\b)(?:[.?]|[0-9]\w*)*", re.IGNORECASE)
-_REPEATED_VALUES = re.compile(r"(\?(?:::\w+)?)(?:, ?\?(?:::\w+)?){3,}")
+_REPEATED_VALUES = re.compile(r"(\?(?:::\w+)?)(?:, ?(?:\?|NULL\b)(?:::\w+)?){3,}")
 _LONG_LIST = re.compile(
-    rf"\b(SELECT|SET|RETURNING|INTO \S+) ((?:(?! FROM | WHERE | VALUES\b|\bSELECT ).){{{MAX_LIST_CHARS},}})",
+    rf"\b(SELECT|SET|RETURNING|INTO \S+) ((?:(?! FROM | WHERE |[ (]VALUES\b|\bSELECT ).){{{MAX_LIST_CHARS},}})",
     re.IGNORECASE,
 )
 

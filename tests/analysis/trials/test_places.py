@@ -87,7 +87,7 @@ def test_equal_retries_share_a_row_and_a_refusal_with_status_200_is_not_ok():
         "500",
         f"{PAY} (again)",
         "200, not the usual answer",
-        "5 more retries with the same messages",
+        "5 more retries with the same result",
     ]
 
 
@@ -95,6 +95,15 @@ def test_a_server_keeps_its_name_if_a_race_holds_its_answer():
     traffic = Traffic().call("SELECT orders", "answer").call("INSERT orders")
     steps = traffic.steps(second_messages=[row.id for row in traffic.run.messages[-2:]])
     assert (steps[-1].senders, steps[-1].receivers) == (("second",), ("db",))
+
+
+def test_other_trials_of_a_finding_add_their_lines_without_the_callers_that_are_known():
+    run = SHOP
+    for line, rows in [(1, ROWS[:1]), (2, ROWS[:1]), (3, ROWS)]:
+        frames = StackFrame("/app.py", line), StackFrame("/app.py", 9)
+        run = run.fault(rows, ERROR, stacks=[StackTrace("api", "Error", frames)])
+    (finding,) = explore(run).findings
+    assert [[frame.line for frame in trace.frames] for trace in finding.stacks] == [[1, 9], [2]]
 
 
 def race_with_reset(frame, service="api", **changes):
