@@ -131,6 +131,8 @@ class UsualMessage(Record, kw_only=True):
     is_answer: bool = False
     commits: bool = False
     """Whether it asks for a lasting change, or confirms one."""
+    is_prepare: bool = False
+    """Whether it prepares a branch of a two-phase commit."""
     is_delivery: bool = False
     """Whether it hands a job to a program: from a server unasked, or in the answer to a poll."""
     exchange: int = 0

@@ -35,6 +35,7 @@ class Excuses:
             self._allowed_duplicates: "",
             self._gaps_in_sequences: "",
             self._skipped_tokens: "a fencing token in {} skips a number",
+            self._unused_tokens: "a fencing token in {} is drawn and not used",
             self._second_mails: "after a fault, a mail to {} is sent again",
             self._counted_attempts: "a job in {} counts its attempts",
         }
@@ -105,7 +106,10 @@ class Excuses:
         for found, usual, paths in self._pairs(mismatch) if tokens else ():
             if paths and all(is_token(found, usual, path) for path in paths):
                 yield from (found, usual)
-        replaced = set(map(kind_of, mismatch.missing))
+
+    def _unused_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
+        """The token may be all that such an attempt leaves in a row."""
+        tokens, replaced = self._tokens(), set(map(kind_of, mismatch.missing))
         for found in (row for row in mismatch.surplus if kind_of(row) not in replaced):
             cells = {(found.table, path) for path in found.cells if path != "expires"}
             if cells and cells <= tokens:

@@ -15,6 +15,7 @@ from chaosctl.analysis.history.files.exploration import Finding, Search
 from chaosctl.analysis.history.trials import WarmUp
 from chaosctl.analysis.trials.causes import Cause, Suspect, group_by_cause, keys_of, open_suspect, suspect_of
 from chaosctl.analysis.trials.judge import Judge, Judgement
+from chaosctl.analysis.trials.symptoms import Symptom
 
 MAX_ROWS = 12
 
@@ -86,10 +87,7 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
     confirmed = [suspect for suspect in group if repeated.get(suspect.name)]
     first = (confirmed or group)[0]
     symptom = first.symptom
-    # A declared effect that happens twice or disappears is a bug, whichever faults have caused that. So is a program
-    # that only a restart repairs. But through a shared file, another instance may have done either.
-    is_evident = symptom.kind == "stuck" or (symptom.is_traced and not symptom.may_heal)
-    is_proven = confirmed or (is_evident and not (search.shared_file and search.workers > 1))
+    is_proven = confirmed or _is_evident(symptom, search)
     return Finding(
         title=symptom.title,
         verdict="fail" if is_proven and not symptom.doubt else "unknown",
@@ -106,6 +104,13 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
         run=search.runs[first.run].path,
         trial=first.position,
     )
+
+
+def _is_evident(symptom: Symptom, search: Search) -> bool:
+    """A declared effect that happens twice or disappears is a bug. So is a program that only a restart repairs."""
+    if search.shared_file and search.workers > 1:  # Another instance may have done either.
+        return False
+    return symptom.kind == "stuck" or (symptom.is_traced and not symptom.may_heal)
 
 
 def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: Search) -> Iterator[str]:

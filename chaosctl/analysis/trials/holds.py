@@ -6,13 +6,10 @@ TIMER_ADVICE = "Shorten that timer for the test, or raise recovery_timeout."
 
 
 def how_held(trial: Trial) -> list[str]:
-    """Return what a finding says about the hold, with the usual remedy."""
+    """Return what a finding says about the hold."""
     held = f"{_label(trial)} was held for {trial.held_s:g} s"
     if trial.expired_lock:
-        return [
-            f"{held}. The lock {trial.expired_lock} expired during that stall, and a second request got through.",
-            "Any lock that expires can be outlasted. Guard the write with a fencing token or a conditional write.",
-        ]
+        return [f"{held}. The lock {trial.expired_lock} expired during that stall, and a second request got through."]
     if trial.until == "poll":
         return [f"{held}, while a later row was committed and polled. A reader with `id > position` skips the first."]
     if trial.until == "recovery":

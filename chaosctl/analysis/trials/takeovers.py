@@ -45,9 +45,7 @@ def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
     if trial.is_follow_up:
         yield "This request came after it was back."
     if is_repeated and not trial.hits_active_replica:
-        yield "Two replicas may lead at once. A replica may lead only while the store confirms its lease."
-    elif (is_repeated or trial.race) and trial.has_stalled_leader:
-        yield "Any lease can expire during a stall. The remedy is a fencing token or a conditional write."
+        yield "Two replicas may lead at once."
 
 
 def _state(trial: Trial) -> str:

@@ -24,14 +24,8 @@ def needs_probes(trial: Trial, judge: Judge) -> bool:
         return bool(judge.judge(trial).symptom)
     if not trial.has_broken_something:
         return any(answer.is_error for answer in trial.answers)
-    services = judge.warm_up.services
-    apis = [service for service in services.values() if service.role == "api"]
-    is_retried = len(trial.answers) > 1 and not trial.race
-    has_retry_worked = is_retried and not judge.has_failed(trial.requests[0], trial.answers[-1])
-    # With several programs, only the finished work shows that the retry has reached them all.
-    is_alone = all(api.replicas == 1 for api in apis) and (len(apis) == 1 or _is_all_done(trial, judge))
     hits_worker = any(judge.warm_up.role_of(name) == "worker" for name in _services_hit(trial))
-    return not (has_retry_worked and is_alone) or hits_worker or _crashes_server(trial, judge)
+    return not _has_retry_worked(trial, judge) or hits_worker or _crashes_server(trial, judge)
 
 
 class Probes:
@@ -117,8 +111,15 @@ class Probes:
             raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)
 
 
-def _is_all_done(trial: Trial, judge: Judge) -> bool:
-    return not (any(answer.is_refusal for answer in trial.answers[-1:]) or judge.judge(trial).symptom)
+def _has_retry_worked(trial: Trial, judge: Judge) -> bool:
+    """Return whether a retry has passed through each program that serves the request."""
+    apis = [service for service in judge.warm_up.services.values() if service.role == "api"]
+    if trial.race or len(trial.answers) < 2 or any(api.replicas > 1 for api in apis):
+        return False
+    last = trial.answers[-1]
+    # With several programs, only the finished work shows that.
+    is_whole = len(apis) == 1 or not (last.is_refusal or judge.judge(trial).symptom)
+    return is_whole and not judge.has_failed(trial.requests[0], last)
 
 
 def _services_hit(trial: Trial) -> set[str]:

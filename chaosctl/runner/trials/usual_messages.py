@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from chaosctl.analysis.history.trials import CLIENTS, UsualMessage
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.trials.client import MessageKind, TrialClient
-from chaosctl.services.traffic.labels import asked_label
+from chaosctl.services.traffic.labels import asked_label, prepares_branch
 
 Messages = list[LabelledMessage]
 
@@ -49,6 +49,7 @@ def usual_messages(samples: Sequence[Messages], client: TrialClient) -> list[Usu
                 with_id=with_id,
                 is_answer=message.is_answer,
                 commits=message.commits,
+                is_prepare=not message.is_answer and prepares_branch(kind.label),
                 is_delivery=kind.dest != CLIENTS and (answers_poll if message.is_answer else client.is_server(kind[0])),
                 exchange=exchanges.setdefault((message.connection, message.exchange), len(exchanges)),
                 reads=sorted(map(client.name_of, message.reads)),

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.trials import KnownRequest, UsualMessage, WarmUp, route_of
 from chaosctl.experiment.model import Race, Until
-from chaosctl.services.traffic.labels import prepares_branch
 
 
 class LongHold(NamedTuple):
@@ -52,7 +51,7 @@ def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, 
 def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
     """Return the step after each prepared branch, if something runs in the background that may be a recovery."""
     steps = pairwise(_commits(request) if warm_up.polls else ())
-    return [LongHold(request, after, "recovery") for before, after in steps if prepares_branch(before.label)]
+    return [LongHold(request, after, "recovery") for before, after in steps if before.is_prepare]
 
 
 def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:

@@ -99,13 +99,14 @@ class _Planner:
         self.messages = [message for message in request.messages if self._program_of(message)]
         self.identity = route_of(request.name), request.status, frozenset(map(str, self.messages))
         self._firsts = [message for message in self.messages if message.nth == 1]
-        # A request may read with the statement of a poll. That answer hands no work on.
-        self.deliveries = [
-            each for each in self._firsts if each.is_delivery and (request.is_async or not each.is_answer)
-        ]
         self._commits = [each for each in self._firsts if _is_commit(each)]
         self._commit_answers = [message for message in self._firsts if message.commits and message.is_answer]
         self.stub_calls = [each for each in self._firsts if warm_up.role_of(each.dest) == "stub" and not each.is_answer]
+
+    @property
+    def deliveries(self) -> list[UsualMessage]:
+        """A request may read with the statement of a poll. That answer hands no work on."""
+        return [each for each in self._firsts if each.is_delivery and (self.request.is_async or not each.is_answer)]
 
     # Faults.
 

@@ -136,3 +136,8 @@ def test_the_annotation_is_at_the_logged_line_only_if_the_repository_has_it(file
     (tmp_path / "app.py").write_text("def handle():\n    pay()\n")
     (note,) = annotations(race_with_reset(StackFrame(file.format(tmp_path), 2, code=code)), "shop.toml", tmp_path)
     assert f" file={place}," in note
+
+
+def test_the_remedy_for_a_half_done_two_phase_commit_is_its_log():
+    bank = app(ROWS, request={"messages": [message(label="XA PREPARE", commits=True, is_prepare=True), *USUAL]})
+    assert "Store the decision" in explore(bank.fault(ROWS[:1], ERROR)).findings[0].remedy

@@ -37,7 +37,7 @@ def test_a_lease_may_change_its_holder_and_other_data_may_not():
 def test_a_stale_leader_and_two_lasting_leaders_are_two_findings():
     stale, lasting = (failover([INVOICE, INVOICE], is_follow_up=each).judgement() for each in (False, True))
     assert "paused for 30.0 s" in stale.symptom.details[0]
-    assert "fencing token" in stale.symptom.details[-1]
+    assert "fencing token" in suspect_of(stale.trial, stale.symptom, BILLING.warm_up).remedy
     assert "lead at once" in lasting.symptom.details[-1]
     assert len({suspect_of(each.trial, each.symptom, BILLING.warm_up).key for each in (stale, lasting)}) == 2
 

@@ -102,11 +102,13 @@ def test_a_request_that_is_under_way_at_a_kill_does_not_stay_in_the_results():
 @pytest.mark.conformance
 def test_a_regression_test_fails_until_the_fix_and_a_finding_can_be_accepted():
     copy_tickets()
-    (finding,) = explore("tickets.toml")["findings"]
+    finding, double_click = explore("tickets.toml")["findings"]
+    assert double_click["question"]
     regression_test = shutil.copy(finding["file"], ".")
     assert run_chaosctl("run", regression_test).returncode == ExitCode.REGRESSED
 
-    accepted = explore("tickets.toml", f'--set=expect.accept={{ "{finding["keys"][0]}" = "We overbook." }}')
+    lines = ", ".join(f'"{key}" = "We overbook."' for key in finding["keys"] + double_click["keys"])
+    accepted = explore("tickets.toml", f"--set=expect.accept={{ {lines} }}")
     assert (accepted["verdict"], accepted["findings"]) == ("pass", [])
     assert "We overbook." in accepted["accepted"][0]
 

@@ -36,7 +36,8 @@ def _report(suspects: list[Suspect]) -> CheckResult:
     suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
     symptom = suspect.symptom
     others = [each.sentence.format(symptom.reference) for each in symptom.differences[1:]]
-    evidence = map(Evidence, [each for each in (*symptom.details, *others) if each != DEADLINE_ADVICE])
+    sentences = *symptom.details, *others, suspect.remedy
+    evidence = map(Evidence, [each for each in sentences if each not in (DEADLINE_ADVICE, "")])
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
         if symptom.remains:  # The line is long, and a reason is cut short.
