@@ -35,6 +35,19 @@ class Watch(NamedTuple):
     messages: list[LabelledMessage]
     changes: list[Change]
 
+    @property
+    def has_work(self) -> bool:
+        return any(message.ids and message.commits for message in self.messages)
+
+
+class Idle(NamedTuple):
+    """What an instance has learned about the idle application."""
+
+    kinds: set[MessageKind]
+    changes: list[Change]
+    polled: list[str]
+    work_pause_ns: int
+
 
 class Background:
     """Tells the sampler's client which messages to overlook, and its judge which changes."""
@@ -43,6 +56,7 @@ class Background:
         self.polls: defaultdict[str, set[MessageKind]] = defaultdict(set)
         """The calls that each node has repeated during the first watch."""
         self._tested: set[MessageKind] = set()
+        self._is_idle_at_once = False
         self._sampler = sampler
         self._client = sampler.client
         self._clock = sampler.client.clock
@@ -59,9 +73,33 @@ class Background:
         for (node, kind), count in calls.items():
             if count > 1:
                 self.polls[node].add(kind)
-        pause_ns = max(self._work_pause_ns(), self._poll_pause_ns(watch.messages))
-        sampler.work_pause_ns = max(MIN_WORK_PAUSE_NS, round(PAUSE_FACTOR * pause_ns))
-        self._warm_up.work_pause_s = sampler.work_pause_ns / NS_PER_S
+        self._learn_pause(round(PAUSE_FACTOR * self._poll_pause_ns(watch.messages)))
+
+    def for_other_instances(self) -> Idle | None:
+        """Return None if each must watch for itself: to wait for late work, or to see which of its replicas leads."""
+        if not self._is_idle_at_once or any(nodes[1:] for nodes in self._client.system.replicas().values()):
+            return None
+        warm_up = self._warm_up
+        return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.polled, self._sampler.work_pause_ns)
+
+    async def adopt(self, idle: Idle) -> bool:
+        """Take what another instance has learned, and return True, if one round of its polls shows nothing else."""
+        await self._clock.sleep(MIN_WORK_PAUSE_NS)
+        watch = await self.watch_for(set(), idle.work_pause_ns)
+        has_new_kind = not idle.kinds.issuperset(map(self._client.kind_of, watch.messages))
+        has_new_table = not {each.table for each in watch.changes} <= {each.table for each in idle.changes}
+        if self._sampler.watcher.error or watch.has_work or has_new_kind or has_new_table:
+            return False
+        self._client.background_kinds |= idle.kinds
+        self._warm_up.idle_changes += idle.changes
+        self._warm_up.polled = idle.polled
+        self._learn(watch)
+        self._learn_pause(idle.work_pause_ns)
+        return True
+
+    def _learn_pause(self, least_ns: int) -> None:
+        self._sampler.work_pause_ns = max(MIN_WORK_PAUSE_NS, least_ns, round(PAUSE_FACTOR * self._work_pause_ns()))
+        self._warm_up.work_pause_s = self._sampler.work_pause_ns / NS_PER_S
 
     def possible_ticks(self, messages: list[LabelledMessage]) -> dict[MessageKind, set[str]]:
         """Return the unknown kinds of commits without a request's ID, with the tables, keys or stubs they write to."""
@@ -132,11 +170,12 @@ class Background:
         settle_ns = self._sampler.application.settle_ns  # A worker's task may be silent for that long.
         await self._clock.sleep(MIN_WORK_PAUSE_NS)
         earlier_tables: set[str] | None = None
+        self._is_idle_at_once = True
         for _ in range(MAX_IDLE_WATCHES):
             watch = await self.watch_for(set(), max(IDLE_NS, settle_ns) if has_worker else IDLE_NS)
             tables = {change.table for change in watch.changes if not change.expires}
-            has_work = any(message.ids and message.commits for message in watch.messages)
-            if (not tables and not has_work) or tables == earlier_tables:
+            self._is_idle_at_once &= not watch.has_work and earlier_tables in (None, tables)
+            if (not tables and not watch.has_work) or tables == earlier_tables:
                 break
             earlier_tables = tables
         return watch

@@ -58,7 +58,7 @@ from chaosctl.runner.trials.replicas import Replicas
 from chaosctl.runner.trials.resampling import Order, Resampler
 from chaosctl.runner.trials.samples import Sampler, WaitingCopies
 from chaosctl.runner.trials.stacks import StackWatcher
-from chaosctl.runner.trials.warm_up import MAX_OUTCOME_ATTEMPTS, WarmUpRun
+from chaosctl.runner.trials.warm_up import MAX_OUTCOME_ATTEMPTS, Lessons, WarmUpRun
 from chaosctl.support.units import NS_PER_S
 
 STUCK = "stuck"
@@ -75,10 +75,13 @@ class QueuedTrial(NamedTuple):
 class TrialQueue(Protocol):
     """Gives trials to one instance of an application."""
 
+    lessons: Lessons
+    """What another instance has learned by now."""
+
     def say(self, activity: str) -> None:
         """Show what the runner waits for."""
 
-    def is_up(self, warm_up: WarmUp | None) -> None:
+    def is_up(self, warm_up: WarmUp | None, lessons: Lessons | None = None) -> None:
         """Note that the application has served the scenario once, and later that the warm-up is over."""
 
     async def take(self) -> QueuedTrial | None:
@@ -120,12 +123,12 @@ class Trials:
             await warm_up.discover_steps()
             if queue:
                 queue.is_up(None)
-            await warm_up.learn()
+            lessons = await warm_up.learn(queue.lessons if queue else Lessons())
             self._replicas.learn()
             self._stacks.learn()
             journal.event(WarmedUp, warm_up=self._judge.warm_up)
             if queue:
-                queue.is_up(self._judge.warm_up)
+                queue.is_up(self._judge.warm_up, lessons)
                 await self._serve(queue)
 
             faults = self.application.experiment.faults

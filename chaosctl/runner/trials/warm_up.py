@@ -5,6 +5,8 @@
 3. Run each scenario three more times, and take a sample of every step. The writes that all its samples have in common
    are its *work*, which trials wait for, unless they also come without a request (`background.py`).
 4. Learn which neighbouring requests can be sent at the same time (`prediction.py`).
+
+Further instances of a search get the `Lessons` of the first. They take the same samples, but wait and probe less.
 """
 
 import re
@@ -13,14 +15,16 @@ from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from http import HTTPStatus
 
-from chaosctl.analysis.history.trials import KnownEffect, KnownRequest, KnownService, UsualMessage
+import msgspec
+
+from chaosctl.analysis.history.trials import KnownEffect, KnownLock, KnownRequest, KnownService, UsualMessage
 from chaosctl.analysis.trials.normal import is_among
 from chaosctl.analysis.trials.undone import effects_in
 from chaosctl.experiment.model import EffectQuery
 from chaosctl.experiment.services.workloads import why_it_forgets
 from chaosctl.faults.network.labelled import LabelledMessage, common_label
 from chaosctl.runner.application.scenario import Request
-from chaosctl.runner.trials.background import IDLE_NS, PAUSE_FACTOR, Background, longest_pause_ns
+from chaosctl.runner.trials.background import IDLE_NS, PAUSE_FACTOR, Background, Idle, longest_pause_ns
 from chaosctl.runner.trials.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKind
 from chaosctl.runner.trials.locks import find_lock
 from chaosctl.runner.trials.playback import Diverged, Scenario, Step
@@ -42,6 +46,16 @@ NEIGHBOURS = 2
 """A request may race with this many of those after it."""
 
 
+class Lessons(msgspec.Struct):
+    """The results of a warm-up that follow from the application's code, and not from the data of one instance."""
+
+    idle: Idle | None = None
+    tested_ticks: set[MessageKind] = set()
+    """The commits that might have come from a timer. Those that do are part of `idle`."""
+    locks: dict[str, KnownLock | None] = {}
+    """By request."""
+
+
 class WarmUpRun:
     """Fills in the sampler's steps, and what its judge and its client know. `say` shows what it waits for."""
 
@@ -52,6 +66,7 @@ class WarmUpRun:
         self._say = say
         self._warm_up = sampler.judge.warm_up
         self._observations: defaultdict[Step, list[Observation]] = defaultdict(list)
+        self._lessons = Lessons()
         self._transcripts: list[Transcript] = []
         self._kinds_of_first_run: set[MessageKind] = set()
 
@@ -70,11 +85,15 @@ class WarmUpRun:
                 if playback.copy and not scenario.steps:
                     raise playback.copy.silence_error()
 
-    async def learn(self) -> None:
-        """Take the other steps. Raises RunError if a scenario is not usable."""
+    async def learn(self, known: Lessons) -> Lessons:
+        """Take the other steps, without those that are `known`. Raises RunError if a scenario is not usable."""
         sampler, warm_up = self._sampler, self._warm_up
         self._say("watching the idle application")
-        await self._background.watch_first()
+        self._lessons.locks |= known.locks
+        if known.idle and await self._background.adopt(known.idle):
+            self._lessons.tested_ticks |= known.tested_ticks
+        else:
+            await self._background.watch_first()
         self._kinds_of_first_run = self._kinds(self._client.messages_since(0))
         await sampler.backlog.reset()
         unread_stores = UnreadStores(sampler, warm_up)
@@ -99,6 +118,8 @@ class WarmUpRun:
         self._describe_application()
         self._require_outcomes()
         await unread_stores.record(self._observations)
+        self._lessons.idle = self._background.for_other_instances()
+        return self._lessons
 
     # Samples.
 
@@ -220,7 +241,8 @@ class WarmUpRun:
         tied = set().union(*map(self._tied_kinds, steps))
         messages = [message for step in steps for each in self._observations[step] for message in each.messages]
         written = background.possible_ticks(messages)
-        ticks = written.keys() - tied
+        ticks = written.keys() - tied - self._lessons.tested_ticks
+        self._lessons.tested_ticks |= ticks
         for _ in range(2):  # The first may be late work of the last sample.
             if not ticks:
                 return
@@ -301,7 +323,9 @@ class WarmUpRun:
         request = self._warm_up.request(step.name)
         messages = usual_messages([each.messages for each in self._observations[step]], self._client)
         try:
-            request.lock = await find_lock(self._sampler, step, request, messages)
+            if step.name not in self._lessons.locks:
+                self._lessons.locks[step.name] = await find_lock(self._sampler, step, request, messages)
+            request.lock = self._lessons.locks[step.name]
         except Diverged as error:
             self._warm_up.notes.append(f"Whether {step.name} takes a lock that expires: {error}.")
 

@@ -45,6 +45,7 @@ from chaosctl.runner.planning import load_plan, plan_of
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.trials.driver import QueuedTrial
+from chaosctl.runner.trials.warm_up import Lessons
 from chaosctl.search.application.resume import mark_as_running
 from chaosctl.search.application.sharing import Shares, SharingWatcher, places_of
 from chaosctl.services.linux.process_tree import signal_tree, wake_when_orphaned
@@ -52,6 +53,9 @@ from chaosctl.support import progress
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError, MissingRequirement, RunError, require_linux
 from chaosctl.support.registry import load as load_class
+
+MAX_LESSON_BYTES = 32_000
+"""An order must fit into a pipe, or a frozen instance would block the search."""
 
 MAX_EXTRA_EXITS = 2
 """A program may exit a few times until its server is up. One that cannot get its port exits again and again."""
@@ -96,6 +100,12 @@ class Try(msgspec.Struct, frozen=True, tag=True):
     known_causes: set[str]
 
 
+class Learn(msgspec.Struct, frozen=True, tag=True):
+    """Order: shorten the warm-up, unless it is too late for that."""
+
+    lessons: Lessons
+
+
 class Finish(msgspec.Struct, frozen=True, tag=True):
     """Order: take the last readings, and end."""
 
@@ -118,6 +128,7 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     exit_count: int
     """How often its programs have ended by themselves."""
     warm_up: WarmUp | None = None
+    lessons: Lessons | None = None
 
     def is_like(self, other: "Up") -> bool:
         """Return whether this instance works like another one, as far as it has come."""
@@ -149,7 +160,7 @@ class Failed(msgspec.Struct, frozen=True, tag=True):
         return kinds.get(self.exit_code, RunError)(self.error)
 
 
-Order = Try | Finish
+Order = Learn | Try | Finish
 Report = Started | Waiting | Up | Shares | Done | Failed
 
 
@@ -213,8 +224,9 @@ class _Link:
 
     def __init__(self, reports: BinaryIO) -> None:
         self.has_run = False
+        self.lessons = Lessons()
         self._reports = reports
-        self._orders: queue.SimpleQueue[Order] = queue.SimpleQueue()
+        self._orders: queue.SimpleQueue[Try | Finish] = queue.SimpleQueue()
         self._pulses_s = deque([time.monotonic()], maxlen=2)
         self._sending = threading.Lock()
         self._sharing: SharingWatcher | None = None
@@ -256,7 +268,10 @@ class _Link:
     def read_orders(self, lines: Iterable[bytes]) -> None:
         for line in lines:
             with suppress(msgspec.DecodeError):  # The search was killed in the middle of a line.
-                self._orders.put(msgspec.json.decode(line, type=Order))
+                if isinstance(order := msgspec.json.decode(line, type=Order), Learn):
+                    self.lessons = order.lessons
+                else:
+                    self._orders.put(order)
         if _has_stopped_child():
             signal_tree(os.getpid(), signal.SIGCONT)
         elif self._owes_last_readings:
@@ -282,12 +297,12 @@ class _Link:
     def say(self, activity: str) -> None:
         self.send(Waiting(activity))
 
-    def is_up(self, warm_up: WarmUp | None) -> None:
+    def is_up(self, warm_up: WarmUp | None, lessons: Lessons | None = None) -> None:
         self._warm_up = warm_up
         problems = self._conductor.journal.problems
         exit_count = sum(count for (_node, problem), count in problems.items() if problem == Died.event_name())
         self._report_sharing(must_scan=warm_up is None)
-        self.send(Up(exit_count, warm_up))
+        self.send(Up(exit_count, warm_up, lessons if len(msgspec.json.encode(lessons)) <= MAX_LESSON_BYTES else None))
 
     async def take(self) -> QueuedTrial | None:
         self._due_s = math.inf

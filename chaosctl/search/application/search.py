@@ -30,7 +30,7 @@ from chaosctl.analysis.trials.causes import Suspect, group_by_cause, open_suspec
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.search.application.capacity import Capacity
-from chaosctl.search.application.instance import Done, Failed, Finish, Job, Report, Started, Try, Up, Waiting
+from chaosctl.search.application.instance import Done, Failed, Finish, Job, Learn, Report, Started, Try, Up, Waiting
 from chaosctl.search.application.instances import Cluster, Ended, Instance, LocalInstance, unpack
 from chaosctl.search.application.plan import default_plan, thorough_additions
 from chaosctl.search.application.resume import SavedSearch
@@ -83,6 +83,7 @@ class _Worker:
     activity: str | None = None  # None while it waits for a worker of the cluster.
     up: Up | None = None
     is_warm: bool = False  # Its warm-up is over, and was like that from which the plan was made.
+    has_lessons: bool = False
     had_company: bool = False
     is_leaving: bool = False
     is_disturbed: bool = False
@@ -378,6 +379,7 @@ class Searcher:
     def _take_turn(self) -> bool:
         """Give work to the idle instances, and start and end instances. Return whether the search goes on."""
         self._compare_warm_ups()
+        self._pass_on_lessons()
         self._give_trials()
         self._end_overdue_trials()
         if self._has_trials() and self._needs_instance():
@@ -422,6 +424,14 @@ class Searcher:
                 return
             worker.is_warm = worker.up.warm_up is not None
             self._runs_twice |= sum(each.is_warm for each in self._active()) > 1
+
+    def _pass_on_lessons(self) -> None:
+        """An instance that repeats suspects gets none. A wrong lesson must not confirm its own finding."""
+        for worker in self._active(repeats=False):
+            is_starting = worker.activity is not None and not worker.up
+            if self._model and self._model.lessons and is_starting and not worker.has_lessons:
+                worker.has_lessons = True
+                worker.instance.send(Learn(self._model.lessons))
 
     def _make_plan(self, warm_up: WarmUp) -> None:
         self._saved.note_warm_up(warm_up)
