@@ -91,7 +91,7 @@ def _gitea() -> Iterator[Row]:
     seconds = search.wall_s if search.verdict == "fail" else math.inf
     yield Row("Gitea: verdict", seconds, "s", at_most=GITEA_GOAL_S, note=note)
     share = 100 * sum(usage.own_s.values()) / usage.machine_s
-    yield Row("Gitea: chaosctl's share of the CPU", share, "%", at_most=25, note="runners, adapters and supervisors")
+    yield Row("Gitea: chaosctl's share of the CPU", share, "%", at_most=35, note="runners, adapters and supervisors")
 
 
 @dataclass

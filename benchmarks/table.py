@@ -17,6 +17,7 @@ SCRIPTS = (
     "http_load",
     "linearizability",
     "long_histories",
+    "proxy",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
     "swarm",
     "election_timeout",

@@ -15,8 +15,9 @@ from typing import Literal, NamedTuple
 
 import pytest
 import trio
+import trio.testing
 
-from chaosctl.experiment.model import NetworkTable
+from chaosctl.experiment.model import Constant, NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.network import Network
@@ -76,7 +77,7 @@ class Received(NamedTuple):
 
 @asynccontextmanager
 async def proxied_cluster(labeller=None):
-    network = Network(NetworkTable(), {}, Random(1))
+    network = Network(NetworkTable(latency=Constant(mean="0s")), {}, Random(1))
     clock = Clock()
     reports = []
 
@@ -179,6 +180,28 @@ async def test_the_proxy_is_transparent_without_faults():
             direct = await converse(cluster, cluster.port.inside, Random(seed))
             proxied = await converse(cluster, cluster.port.outside, Random(seed))
             assert proxied == direct, seed
+
+
+async def test_a_receiver_that_does_not_read_blocks_no_sender_and_then_gets_all_in_order():
+    data = Random(1).randbytes(7_000_000)  # More than its socket takes.
+    async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
+        for _ in range(2):
+            await client.send_all(data)
+            await trio.testing.wait_all_tasks_blocked()
+            assert await receive(server, len(data)) == (data, "open")
+
+
+async def test_no_bytes_overtake_those_that_an_ended_fault_has_delayed():
+    async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
+        cluster.network.add_effect(delay := Effect(all_traffic, delay=lambda _: LONG_DELAY_S))
+        await client.send_all(b"first")
+        await wait_for(lambda: delay.affected_count)
+        cluster.network.remove_effect(delay, cluster.clock.now_ns())
+        await client.send_all(b"second")
+        await client.send_eof()
+        await trio.testing.wait_all_tasks_blocked()
+        cluster.clock.skipped_s = LONG_DELAY_S
+        assert (await receive(server)).data == b"firstsecond"
 
 
 async def test_the_last_answer_arrives_before_the_reset():

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 from chaosctl.services.traffic import sql
 from chaosctl.services.traffic.decoder import Decoder
-from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.ids import MAX_FOLLOWED_IDS, FollowedIds
 from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES, Frame
 from chaosctl.services.traffic.tls import TlsFilter
 from tests.services.traffic import wire
@@ -376,6 +376,11 @@ def test_an_id_is_found_in_each_encoding_at_each_offset() -> None:
 
 def test_a_short_id_counts_only_as_a_whole_word() -> None:
     assert FollowedIds(["17", "42"]).find(b"VALUES (170, 42)") == {"42"}
+
+
+def test_an_id_that_is_forgotten_takes_no_similar_one_along():
+    ids = [f"the-same-long-start-{number:03}" for number in range(MAX_FOLLOWED_IDS + 1)]
+    assert FollowedIds(["7", *ids]).find(" ".join(["7", *ids]).encode()) == set(ids[1:])
 
 
 @pytest.mark.parametrize(
