@@ -18,7 +18,9 @@ import trio
 from chaosctl.node.host import run_time_ns
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.runtimes.delays import DelayMonitor
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+MIN_IDLE_WAKE_NS = 10 * NS_PER_MS
 
 
 class Timers:
@@ -64,6 +66,13 @@ class Timers:
                 await trio.sleep_forever()
             self._sleep_scope = None
             self._run_due()
+            self._drop_cancelled()
+
+    def _drop_cancelled(self) -> None:
+        """Each answered request leaves a cancelled timeout. A few of them still wake us, and so show a stall."""
+        until_ns = self.now_ns() + MIN_IDLE_WAKE_NS
+        while self._heap and self._heap[0].scheduled.action is None and self._heap[0].due_ns < until_ns:
+            heapq.heappop(self._heap)
 
     def _run_due(self) -> None:
         """Call the actions that are due now. Those that become due meanwhile wait, so that I/O is not starved."""
@@ -89,7 +98,7 @@ class Timers:
 
 
 class ScheduledAction:
-    """Implements `runtime.Timer`. A cancelled action stays on the heap until it is due."""
+    """Implements `runtime.Timer`. A cancelled action stays on the heap until it is nearly due."""
 
     __slots__ = ("action",)
 
