@@ -7,12 +7,16 @@ key, which is the bug. These environment variables make it worse:
     JOURNAL       It reads this file and appends to it for each request.
     SPOOL         It does so for each call that has failed.
     LOG           It appends to this file for each request, and never reads it.
+    POLL          It asks the bank for this path again and again.
     WRECK         After the first reset of a call for /ship, it creates this file, and answers 500 while that exists.
 """
 
 import os
 import socket
 import sys
+import threading
+import time
+from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -43,6 +47,15 @@ def call_bank(path):
     return 503
 
 
+def poll():
+    while True:
+        time.sleep(0.05)
+        with suppress(OSError, HTTPException):
+            connection = HTTPConnection(os.environ["BANK"], timeout=3)
+            connection.request("GET", os.environ["POLL"])
+            connection.getresponse()
+
+
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self, status=200):
         self.send_response(status)
@@ -56,6 +69,8 @@ class Handler(BaseHTTPRequestHandler):
         return self.do_GET(500 if os.path.exists(os.environ.get("WRECK", "")) else call_bank(self.path))
 
 
+if IS_API and "POLL" in os.environ:
+    threading.Thread(target=poll, daemon=True).start()
 if IS_API and "FIXED_PORT" in os.environ:
     listener = socket.create_server(("127.0.0.1", int(os.environ["FIXED_PORT"])))
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()
