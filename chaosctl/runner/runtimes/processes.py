@@ -61,7 +61,7 @@ class Processes:
     """Implements `Runtime` with real processes.
 
     Its clock starts at `origin_ns` on CLOCK_MONOTONIC, and passes `slowdown` times slower than that clock.
-    Without `watches_nodes`, only the runner's own waits for a CPU show a busy machine, which costs far less.
+    Without `watches_nodes`, only late timers show a busy machine, which costs far less.
     """
 
     def __init__(self, supervisor: Supervisor, *, slowdown: float = 1.0, watches_nodes: bool = True) -> None:
@@ -92,7 +92,8 @@ class Processes:
         self._socket.setblocking(False)  # noqa: FBT003 - the standard library's own signature.
         self._nursery = await self._nursery_context.__aenter__()
         self._nursery.start_soon(self._timers.run)
-        self._nursery.start_soon(self._timers.delays.watch, self._watched_pids)
+        if self._watches_nodes:
+            self._nursery.start_soon(self._timers.delays.watch, lambda: self.root_pids() | {RUNNER: os.getpid()})
         self._nursery.start_soon(self._channel.write_orders)
         self._nursery.start_soon(self._channel.read_reports, self._on_started, self._on_exited)
         return self
@@ -186,9 +187,6 @@ class Processes:
     def root_pids(self) -> dict[str, int]:
         """Return the ID of each running node's top process, which is the root of its process tree."""
         return {node: process.pid for node, process in tuple(self._running.items()) if process.pid is not None}
-
-    def _watched_pids(self) -> dict[str, int]:
-        return (self.root_pids() if self._watches_nodes else {}) | {RUNNER: os.getpid()}
 
     # Reports of the supervisor.
 
