@@ -20,7 +20,8 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S
 IDLE_NS = 2200 * NS_PER_MS
 """How long the idle application is watched at first: two rounds of a poll that runs once a second."""
 
-MAX_IDLE_WATCHES = 4
+MAX_IDLE_WATCHES = 8
+"""Some programs migrate their data in the background after their first start. That must not count as idle."""
 
 MAX_PERIOD_NS = 65 * NS_PER_S
 """How long the next tick of a timer is waited for at most. Many run once a minute."""

@@ -220,7 +220,7 @@ class Sampler:
         await client.wait_for_quiet()
         has_committed = any(message.commits for message in client.activity_since(sent_ns))
         if (has_committed or not step.is_safe) and any(each.is_async or not each.quiet_ns for each in steps):
-            await client.wait_for_quiet(self.work_pause_ns)
+            await client.wait_for_quiet(max(self.work_pause_ns, step.quiet_ns))
 
     async def _changes_after_declared_work(self, known_ids: set[str]) -> list[Change]:
         """Wait until new IDs have their effects, and the queries of `[expect.pending]` count nothing new."""

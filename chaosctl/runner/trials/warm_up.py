@@ -174,7 +174,7 @@ class WarmUpRun:
         step.work = list(filter(visible.__contains__, step.commits))
         detached = set().union(*map(self._detached_kinds, observations))
         step.background_work = list(filter(detached.__contains__, step.work))
-        pause_ns = round(PAUSE_FACTOR * max(map(longest_pause_ns, caused)))
+        pause_ns = round(PAUSE_FACTOR * _pause_in_work_ns(caused))
         step.quiet_ns = max(AFTERMATH_NS, pause_ns) if step.is_async else QUIET_NS
         if len(observations) > 1:  # One sample may have met a stall.
             client.raise_wait_limit(min(self._duration_ns(step, each) for each in observations))
@@ -416,6 +416,18 @@ class WarmUpRun:
             return keys or sorted(self._sampler.watcher.table_names() & set(re.findall(r"[\w.]+", effect.sql or "")))
         stubs = [name for name, service in self._warm_up.services.items() if service.role == "stub"]
         return [effect.service] if effect.service in stubs else stubs if effect.command else []
+
+
+def _pause_in_work_ns(samples: list[list[LabelledMessage]]) -> int:
+    """Return the longest pause before a commit or a message with an ID. A later one counts if all samples have it.
+
+    Timers send usual messages too, such as BEGIN. Each would make the next sample longer, which would meet more timers.
+    """
+    pauses_ns = [min(map(longest_pause_ns, samples))]
+    for messages in samples:
+        end_ns = max((each.time_ns for each in messages if each.ids or each.commits), default=0)
+        pauses_ns.append(longest_pause_ns(each for each in messages if each.time_ns <= end_ns))
+    return max(pauses_ns)
 
 
 def _name_steps(steps: list[Step]) -> None:
