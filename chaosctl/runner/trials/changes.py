@@ -7,6 +7,7 @@ import re
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
+from copy import copy
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import groupby, islice, zip_longest
@@ -66,6 +67,7 @@ class ChangeWatcher:
         self._effects_before: dict[str, list[str]] = {}
         self._own_ids: Collection[str] = ()
         self._start_s = time.time()
+        self._flattened: dict[object, Change | None] = {}
         self._newest_keys: dict[str, float] = {}  # The highest number that is the key of a new row, by table.
 
     def saw_message(self, message: LabelledMessage) -> None:
@@ -89,6 +91,7 @@ class ChangeWatcher:
                 self._note_new_keys(service, list(islice(server.changed_rows(), MAX_CHANGES)))
             server.parts_before.clear()
         self._start_s = time.time()
+        self._flattened.clear()
         self.stages.clear()
         self._stub_messages.clear()
         self._client.sent.clear()
@@ -183,7 +186,7 @@ class ChangeWatcher:
         for table, old, new in rows:
             if service in self._redises:
                 change = self._changed_key(flattener, old, new)
-            elif change := flattener.change("table", self._name(service, table), old, new):
+            elif change := self._flatten(flattener, self._name(service, table), old, new):
                 change.traits = _which_row(self._servers[service].layouts[table], old, new, fields) | change.traits
                 for column, target in self._servers[service].layouts[table].references.items():
                     if new and column in change.cells:
@@ -194,6 +197,16 @@ class ChangeWatcher:
             if change and new:
                 self.stages.describe(change, self._row_name(service, table, new), new, flattener)
             yield change
+
+    def _flatten(self, flattener: Flattener, table: str, old: Row | None, new: Row | None) -> Change | None:
+        """A wait for late work reads the same rows again and again. Since `begin`, the sets of IDs have only grown."""
+        key = table, repr((old, new)), len(flattener.own_ids), len(flattener.all_ids), len(flattener.unsettled_ids)
+        if key not in self._flattened:
+            if len(self._flattened) > MAX_CHANGES:
+                self._flattened.clear()
+            self._flattened[key] = flattener.change("table", table, old, new)
+        change = self._flattened[key]
+        return change and Change(**{name: copy(value) for name, value in msgspec.structs.asdict(change).items()})
 
     def _fields_of_requests(self, flattener: Flattener) -> dict[str, set[str]]:
         """Return for each value in the requests since `begin` the fields that have it."""
