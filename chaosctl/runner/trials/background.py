@@ -20,8 +20,10 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S
 IDLE_NS = 2200 * NS_PER_MS
 """How long the idle application is watched at first: two rounds of a poll that runs once a second."""
 
-MAX_IDLE_WATCHES = 8
-"""Some programs migrate their data in the background after their first start. That must not count as idle."""
+MAX_IDLE_WATCHES = 4
+
+MAX_DRAIN_NS = 180 * NS_PER_S
+"""How long a program may work off a table after its start, such as a list of migrations."""
 
 MAX_PERIOD_NS = 65 * NS_PER_S
 """How long the next tick of a timer is waited for at most. Many run once a minute."""
@@ -39,6 +41,14 @@ class Watch(NamedTuple):
     @property
     def has_work(self) -> bool:
         return any(message.ids and message.commits for message in self.messages)
+
+    @property
+    def drained_tables(self) -> set[str]:
+        """Those that have lost rows and gained none, which cannot go on for ever."""
+        rows = [each for each in self.changes if each.store == "table"]
+        return {each.table for each in rows if each.verb == "gone"} - {
+            each.table for each in rows if each.verb == "new"
+        }
 
 
 class Idle(NamedTuple):
@@ -169,17 +179,32 @@ class Background:
         services = self._client.system.services.values()
         has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
         settle_ns = self._sampler.application.settle_ns  # A worker's task may be silent for that long.
+        length_ns = max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
         await self._clock.sleep(MIN_WORK_PAUSE_NS)
         earlier_tables: set[str] | None = None
+        drained: set[str] = set()
         self._is_idle_at_once = True
         for _ in range(MAX_IDLE_WATCHES):
-            watch = await self.watch_for(set(), max(IDLE_NS, settle_ns) if has_worker else IDLE_NS)
+            watch = await self.watch_for(set(), length_ns)
+            if drained & watch.drained_tables:
+                self._is_idle_at_once = False
+                watch = await self._watch_after_draining(drained & watch.drained_tables, length_ns)
+            drained |= watch.drained_tables
             tables = {change.table for change in watch.changes if not change.expires}
             self._is_idle_at_once &= not watch.has_work and earlier_tables in (None, tables)
             if (not tables and not watch.has_work) or tables == earlier_tables:
                 break
             earlier_tables = tables
         return watch
+
+    async def _watch_after_draining(self, tables: set[str], length_ns: int) -> Watch:
+        """Work that falls into every sample and then ends would look like work that later requests have lost."""
+        calm_count = 0
+        while True:
+            watch = await self.watch_for(set(), length_ns)
+            calm_count = 0 if tables & watch.drained_tables else calm_count + 1
+            if calm_count > 1 or self._clock.now_ns() > MAX_DRAIN_NS:
+                return watch
 
     def _work_pause_ns(self) -> int:
         """Return the longest silence in the work that went on after the last answer to a client."""

@@ -13,7 +13,9 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
+from functools import reduce
 from http import HTTPStatus
+from operator import and_
 
 import msgspec
 
@@ -174,10 +176,27 @@ class WarmUpRun:
         step.work = list(filter(visible.__contains__, step.commits))
         detached = set().union(*map(self._detached_kinds, observations))
         step.background_work = list(filter(detached.__contains__, step.work))
-        pause_ns = round(PAUSE_FACTOR * _pause_in_work_ns(caused))
+        pause_ns = round(PAUSE_FACTOR * self._pause_in_work_ns(caused, commits))
         step.quiet_ns = max(AFTERMATH_NS, pause_ns) if step.is_async else QUIET_NS
         if len(observations) > 1:  # One sample may have met a stall.
             client.raise_wait_limit(min(self._duration_ns(step, each) for each in observations))
+
+    def _pause_in_work_ns(self, samples: list[list[LabelledMessage]], commits: list[list[MessageKind]]) -> int:
+        """Return the longest pause before a usual commit or a message with an ID. A later one counts if all have it.
+
+        Timers send usual kinds of messages too. Each would make the next sample longer, which would meet more timers.
+        """
+        pauses_ns = [min(map(longest_pause_ns, samples))]
+        usual_counts = reduce(and_, map(Counter, commits))
+        for messages in samples:
+            left, end = usual_counts.copy(), 0
+            for number, message in enumerate(messages, 1):
+                kind = self._client.kind_of(message)
+                if message.ids or (message.commits and left[kind] > 0):
+                    left[kind] -= message.commits
+                    end = number
+            pauses_ns.append(longest_pause_ns(messages[:end]))
+        return max(pauses_ns)
 
     def _caused_messages(self, step: Step) -> list[list[LabelledMessage]]:
         """Return the messages of each sample that have an ID, or have come every time and at least twice.
@@ -416,18 +435,6 @@ class WarmUpRun:
             return keys or sorted(self._sampler.watcher.table_names() & set(re.findall(r"[\w.]+", effect.sql or "")))
         stubs = [name for name, service in self._warm_up.services.items() if service.role == "stub"]
         return [effect.service] if effect.service in stubs else stubs if effect.command else []
-
-
-def _pause_in_work_ns(samples: list[list[LabelledMessage]]) -> int:
-    """Return the longest pause before a commit or a message with an ID. A later one counts if all samples have it.
-
-    Timers send usual messages too, such as BEGIN. Each would make the next sample longer, which would meet more timers.
-    """
-    pauses_ns = [min(map(longest_pause_ns, samples))]
-    for messages in samples:
-        end_ns = max((each.time_ns for each in messages if each.ids or each.commits), default=0)
-        pauses_ns.append(longest_pause_ns(each for each in messages if each.time_ns <= end_ns))
-    return max(pauses_ns)
 
 
 def _name_steps(steps: list[Step]) -> None:
