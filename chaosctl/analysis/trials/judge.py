@@ -50,9 +50,15 @@ class Judge(Normal):
     """Judges the trials of one run by what is normal there."""
 
     _last: tuple[object, Case] | None = None
+    _last_judgement: Judgement | None = None
 
     def judge(self, trial: Trial) -> Judgement:
         case = self._case(trial)
+        self._last_judgement = self._last_judgement or self._judge(case)
+        return self._last_judgement
+
+    def _judge(self, case: Case) -> Judgement:
+        trial = case.trial
         symptoms = [symptom_of(anomaly, case) for anomaly in find_anomalies(case)]
         if trial.outage or trial.hung_s:  # The work of a program that is stuck is late, of course.
             symptoms = [each for each in symptoms if not (each.may_heal and (each.doubt or trial.hung_s))]
@@ -94,7 +100,7 @@ class Judge(Normal):
         """Return the last case again if none of its data has changed. The runner asks many times while it waits."""
         data = to_builtins((trial, self.warm_up, self.restarts)), len(self.samples), len(self.trials)
         if not (self._last and self._last[1].trial is trial and self._last[0] == data):
-            self._last = data, Case(trial, self)
+            self._last, self._last_judgement = (data, Case(trial, self)), None
         return self._last[1]
 
     def _ahead_of_cursors(self, request: str, rows: list[Change]) -> set[str]:

@@ -84,6 +84,10 @@ UNKNOWN_STATEMENT = Statement("SQL", may_write=True)
 
 def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
     """Return the statements of a query: at least one. `dialect` is POSTGRESQL or MARIADB."""
+    return _scan_query_cached(sql, dialect) if len(sql) <= MAX_CACHED_LENGTH else _scan_query(sql, dialect)
+
+
+def _scan_query(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
     text = dialect.sub(_without_value, sql.decode(errors="replace"))
     return _scan_cached(text) if len(text) <= MAX_CACHED_LENGTH else _scan(text)
 
@@ -125,6 +129,7 @@ def _abridged(text: str) -> str:
 
 
 _scan_cached = lru_cache(maxsize=1024)(_scan)
+_scan_query_cached = lru_cache(maxsize=512)(_scan_query)  # A query with parameters repeats as it is.
 
 
 _VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
