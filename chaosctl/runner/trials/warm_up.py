@@ -181,22 +181,27 @@ class WarmUpRun:
         if len(observations) > 1:  # One sample may have met a stall.
             client.raise_wait_limit(min(self._duration_ns(step, each) for each in observations))
 
-    def _pause_in_work_ns(self, samples: list[list[LabelledMessage]], commits: list[list[MessageKind]]) -> int:
-        """Return the longest pause before a usual commit or a message with an ID. A later one counts if all have it.
+    def _pause_in_work_ns(self, samples: list[list[LabelledMessage]], commits: list[list[MessageKind]]) -> float:
+        """Return the longest pause that belongs to the work of a step.
 
         Timers send usual kinds of messages too. Each would make the next sample longer, which would meet more timers.
+        So reads and repeated commits without an ID count only if all samples have them, and only up to a limit.
         """
-        pauses_ns = [min(map(longest_pause_ns, samples))]
-        usual_counts = reduce(and_, map(Counter, commits))
-        for messages in samples:
-            left, end = usual_counts.copy(), 0
-            for number, message in enumerate(messages, 1):
-                kind = self._client.kind_of(message)
-                if message.ids or (message.commits and left[kind] > 0):
-                    left[kind] -= message.commits
-                    end = number
-            pauses_ns.append(longest_pause_ns(messages[:end]))
-        return max(pauses_ns)
+        usual = reduce(and_, map(Counter, commits))
+        certain_ns = max(self._pause_until_ns(each, Counter(set(usual))) for each in samples)
+        repeats_ns = max(self._pause_until_ns(each, usual) for each in samples)
+        likely_ns = max(repeats_ns, min(map(longest_pause_ns, samples)))
+        return max(certain_ns, min(likely_ns, max(IDLE_NS, self._sampler.work_pause_ns / PAUSE_FACTOR)))
+
+    def _pause_until_ns(self, messages: list[LabelledMessage], commits: Counter[MessageKind]) -> int:
+        """Return the longest pause until these commits, and all messages with an ID, have come."""
+        left, end = commits.copy(), 0
+        for number, message in enumerate(messages, 1):
+            kind = self._client.kind_of(message)
+            if message.ids or (message.commits and left[kind] > 0):
+                left[kind] -= message.commits
+                end = number
+        return longest_pause_ns(messages[:end])
 
     def _caused_messages(self, step: Step) -> list[list[LabelledMessage]]:
         """Return the messages of each sample that have an ID, or have come every time and at least twice.
