@@ -45,10 +45,8 @@ class Watch(NamedTuple):
     @property
     def drained_tables(self) -> set[str]:
         """Those that have lost rows and gained none, which cannot go on for ever."""
-        rows = [each for each in self.changes if each.store == "table"]
-        return {each.table for each in rows if each.verb == "gone"} - {
-            each.table for each in rows if each.verb == "new"
-        }
+        filled = {each.table for each in self.changes if each.verb == "new"}
+        return {each.table for each in self.changes if (each.store, each.verb) == ("table", "gone")} - filled
 
 
 class Idle(NamedTuple):
