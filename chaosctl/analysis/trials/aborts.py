@@ -118,11 +118,17 @@ class Remains:
         return False
 
     def _is_decision(self, row: Change) -> bool:
-        """A coordinator logs "abort" in place of "commit", and all other work is gone. A refund has an amount."""
+        """A coordinator logs "abort" in place of "commit", and all other work is gone.
+
+        With an amount it may be a refund, unless the row usually waits for its word.
+        """
         has_other_work = any(each.table != row.table for each in self._states.rows)
         is_alone = all(each.table == row.table and self._states.other_words(each) for each in self.rows)
         is_single = row.store == "table" and len(self._usual[kind_of(row)]) == 1
-        return has_other_work and is_alone and is_single and not self._numbers(row)
+        if not (has_other_work and is_alone and is_single):
+            return False
+        passed = self._usual[kind_of(row)][0].passed
+        return not self._numbers(row) or all(None in passed.get(path, ()) for path in self._states.other_words(row))
 
     def are_notes(self, row: Change, paths: Iterable[str]) -> bool:
         """Return whether an abort may leave these cells in a row: a time, the text of an error, or a version."""

@@ -58,6 +58,7 @@ REFUND.cells[CALL_LABEL] = None, "POST /refunds"
 DEBIT, CREDIT, BACK = entry(-50, kind="debit"), entry(50, 3, kind="credit"), entry(50, kind="refund")
 TCC = [BOOKED, CAPTURED, ROOM]
 XA = [ROOM, new("decisions", outcome="commit")]
+XA_WITH_AMOUNT = [ROOM, at(1, new("transfers", outcome="commit", units=35), outcome=[None])]
 DTM = [BOOKED, at(2, changed("wallets", free=(90, 40))), barrier("try"), barrier("confirm", 3)]
 NUMBERED = [at(1, new("trips", state=1), state=[0.0]), ROOM]
 FLAGGED = [at(1, new("trips", done=True, failed=False), done=["false"]), ROOM]
@@ -71,6 +72,7 @@ LEFT_BY_AN_ABORT = {
     "frozen money": (TCC, [FAILED, changed("wallets", frozen=(0, 50))], "not undone: wallets"),
     "a branch that is held": (TCC, [FAILED, charge("held")], "unfinished: charges"),
     "a decision": (XA, [new("decisions", outcome="abort")], "pass"),
+    "a decision in a row that waits for it": (XA_WITH_AMOUNT, [new("transfers", outcome="abort", units=35)], "pass"),
     "nothing after a DELETE": ([BOOKED, SEAT], [FAILED], "pass"),
     "a forgotten DELETE": ([BOOKED, SEAT], [FAILED, SEAT], "not undone: seats"),
     "the items of its record": ([BOOKED, ITEM], [FAILED, ITEM], "undone?: items"),
