@@ -6,11 +6,13 @@ import pytest
 
 from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.trials import TrialEnded, WarmedUp
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.trials import Sampled, TrialEnded, WarmedUp
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
-from chaosctl.support.errors import RunError
+from chaosctl.support.errors import ExitCode, RunError
 from tests.runner.application.test_application import with_program
+from tests.runner.trials.test_holds import LATE_WRITE, copy_example, run_trial
 from tests.runner.trials.test_scenarios import require
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(600)]
@@ -48,6 +50,25 @@ def test_a_result_in_redis_is_work_and_a_tick_is_not():
     warm_up = events_of(run("timer", [RESET]), WarmedUp)[0].warm_up
     assert warm_up.requests[0].writes == {"due", "sent:*"}
     assert {change.table for change in warm_up.idle_changes} == {"ticks"}
+
+
+MIGRATIONS = """
+import os, time, psycopg
+db = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
+db.execute("CREATE TABLE migrations AS SELECT generate_series(1, 600) AS id")
+for number in range(1, 601):
+    db.execute("DELETE FROM migrations WHERE id = %s", [number])
+    time.sleep(0.05)
+time.sleep(600)
+"""
+
+
+def test_no_sample_is_taken_while_migrations_run_in_the_background():
+    copy_example("lock")
+    Path("late.py").write_text(MIGRATIONS)
+    run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED, 'system.services.late.start=["python3", "late.py"]')
+    samples = events_of(read_run(Path("results/expired-lock/latest").resolve()).recording, Sampled)
+    assert {change.table for event in samples for change in event.sample.changes} == {"accounts"}
 
 
 def test_a_silenced_replica_is_restarted_before_the_next_trial():
