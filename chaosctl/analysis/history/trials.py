@@ -297,6 +297,11 @@ class WarmUp(Record, kw_only=True):
     def request(self, name: str) -> KnownRequest:
         return next((each for each in self.requests if each.name == name), KnownRequest(name=name))
 
+    @property
+    def tokens(self) -> set[tuple[str, str]]:
+        """The fencing tokens of all locks. A request that is refused draws one too."""
+        return {token for request in self.requests if request.lock for token in request.lock.tokens}
+
     def role_of(self, service: str) -> str:
         return self.services[service].role if service in self.services else "client"
 

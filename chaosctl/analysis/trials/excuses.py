@@ -93,7 +93,7 @@ class Excuses:
 
     def _skipped_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
         """An attempt that fails has drawn a fencing token too. Columns that copy the token are then higher as well."""
-        tokens = self._tokens()
+        tokens = self.warm_up.tokens
         drawn, usually_drawn = (_numbers_drawn(tokens, rows) for rows in (self.trial.changes, self.usual))
         may_have_drawn_none = any(answer.is_error or answer.is_refusal for answer in self.trial.answers)
 
@@ -109,7 +109,7 @@ class Excuses:
 
     def _unused_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
         """The token may be all that such an attempt leaves in a row."""
-        tokens, replaced = self._tokens(), set(map(kind_of, mismatch.missing))
+        tokens, replaced = self.warm_up.tokens, set(map(kind_of, mismatch.missing))
         for found in (row for row in mismatch.surplus if kind_of(row) not in replaced):
             cells = {(found.table, path) for path in found.cells if path != "expires"}
             if cells and cells <= tokens:
@@ -187,10 +187,6 @@ class Excuses:
         is_own_row = found.verb == "new" or (found.has_own_id and is_among(found.table, self.scope.queues))
         are_notes = all(_counts_further(found, usual, path) or _is_note(found, usual, path) for path in paths)
         return self.trial.has_broken_something and is_own_row and are_notes
-
-    def _tokens(self) -> set[tuple[str, str]]:
-        locks = filter(None, (request.lock for request in self.warm_up.requests))
-        return {token for lock in locks for token in lock.tokens}
 
     def _copies(self, mismatch: Mismatch) -> list[Change]:
         """Return the surplus changes that look like one of the sample's."""

@@ -228,7 +228,8 @@ _HARM_TO_EFFECTS: dict[Name, Harm] = {
 
 
 def _harm_to_rows(anomaly: Anomaly, differences: list[Difference], case: Case) -> Harm:
-    trends = {line.trend for line in differences}
+    tokens = set(map(".".join, case.normal.warm_up.tokens))
+    trends = {line.trend for line in differences if line.name not in tokens}
     if "more" not in trends and ("less" in trends or any(map(case.unfinished, anomaly.rows.surplus))):
         return Harm.LOST
     is_more = trends == {"more"} or ("more" in trends and anomaly.name == "too much")

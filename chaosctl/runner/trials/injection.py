@@ -205,10 +205,12 @@ class Injection:
             nursery.start_soon(send, FIRST)
             await self._clock.wait_while(lambda: not self._has_begun and FIRST not in replies)
             await self._wait_for_trigger()
+            stalled_ns = self._clock.now_ns()
             await self._hold.outlast_lock()
             held = self._hold.messages()[:1]
             if failover and held:
                 await failover.during_hold(held[0])
+            of_rivals = _of_other_nodes(held, self._client.activity_since(stalled_ns))
             held_ns = self._clock.now_ns()
             if self._has_begun:
                 nursery.start_soon(send, SECOND)
@@ -231,7 +233,7 @@ class Injection:
             during_hold += _rest_of_second(during_hold, later, replies[SECOND])
         else:
             self.trial.has_stale_write = self._hold.has_stale_write(later)
-        self.trial.second_messages = [message.id for message in during_hold[:MAX_TRIAL_MESSAGES]]
+        self.trial.second_messages = [message.id for message in (of_rivals + during_hold)[:MAX_TRIAL_MESSAGES]]
 
     async def _wait_for_second(self, replies: dict[int, Reply], since_ns: int) -> None:
         """Wait until the second request of a race has ended, or seems to wait for the first."""
@@ -256,6 +258,12 @@ class Injection:
 def _written_after_fault(activity: list[LabelledMessage]) -> list[str]:
     hit = next((position for position, message in enumerate(activity) if message.faults), len(activity))
     return sorted({table for message in activity[hit + 1 :] for table in message.writes})
+
+
+def _of_other_nodes(held: list[LabelledMessage], messages: list[LabelledMessage]) -> list[LabelledMessage]:
+    """Another replica may take the first request's job over, even before the second request is sent."""
+    stalled = {each.dest if each.is_answer else each.source for each in held}
+    return [each for each in messages if stalled.isdisjoint([each.source, each.dest])]
 
 
 def _has_overtaken(held: list[LabelledMessage], during_hold: list[LabelledMessage], *, is_answered: bool) -> bool:
