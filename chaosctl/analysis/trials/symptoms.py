@@ -347,4 +347,6 @@ def _how_sent(trial: Trial) -> str:
         None: "sent again after an error" if len(trial.answers) > 1 else answered,
     }
     stall = f", with a stall of {trial.held_s:.0f} s that outlasted its lock" if trial.expired_lock else ""
+    if trial.has_stalled_leader:
+        stall = f", with a pause of the active {trial.fault.get('target')}"
     return f"{trial.requests[0]}, {how[trial.race]}{stall}"

@@ -53,6 +53,9 @@ MIN_TRIALS_PER_INSTANCE = 5
 ENOUGH_MINUTES = 5
 """A default search that has several causes ends after this time."""
 
+LAST_MINUTE = 9
+"""One that has confirmed a bug gives up all else this long after its start. `--resume` has no such limit."""
+
 OVERTIME_S = 60
 """A trial that still runs this long after `--time` is given up."""
 
@@ -378,6 +381,10 @@ class Searcher:
 
     def _take_turn(self) -> bool:
         """Give work to the idle instances, and start and end instances. Return whether the search goes on."""
+        if self._is_verdict_due():
+            why = f"a bug was confirmed, and {LAST_MINUTE} min were over"
+            self.record.why_not_repeated = self.record.why_stopped = why
+            return False
         self._compare_warm_ups()
         self._pass_on_lessons()
         self._give_trials()
@@ -392,6 +399,17 @@ class Searcher:
                 worker.dismiss()
         self._show()
         return bool(self._present())
+
+    @property
+    def _may_end_early(self) -> bool:
+        """Accepted findings must not keep a search from passing."""
+        return self._options.seconds is None and not self._options.is_thorough and not self._accept
+
+    def _is_verdict_due(self) -> bool:
+        if not self._may_end_early or self._earlier.plan or time.monotonic() - self._start_s < LAST_MINUTE * 60:
+            return False
+        is_failed = any(done.suspect and not done.suspect.symptom.doubt for _, done in self._results(repeats=True))
+        return is_failed and bool(self._waiting())
 
     def _give_trials(self) -> None:
         for worker in self._active(repeats=False):
@@ -474,10 +492,9 @@ class Searcher:
             return "--time was over"
         if self._has_given_up(repeats=False) and not self._active(repeats=False):
             return f"{len(failed)} instances of the application failed"
-        # The verdict hardly depends on the rest by now. But accepted findings must not keep a search from passing.
-        is_default = options.seconds is None and not options.is_thorough and not self._accept
+        # The verdict hardly depends on the rest by now.
         certain = [suspect for suspect in self._suspects() if not suspect.symptom.doubt]
-        if is_default and elapsed_s >= ENOUGH_MINUTES * 60 and len(group_by_cause(certain)) > 1:
+        if self._may_end_early and elapsed_s >= ENOUGH_MINUTES * 60 and len(group_by_cause(certain)) > 1:
             return f"there were suspects after {ENOUGH_MINUTES} min"
         return ""
 
@@ -501,6 +518,8 @@ class Searcher:
         count = len(self._active(repeats=False))
         left = min(len(self._waiting()) if self._model else 1000, self._options.limit or 1000)
         if count and self._capacity and self._durations_s:
+            if not (self.record.shared_file or any(each.repeats for each in self._workers)) and self._suspects():
+                return False  # The verdict waits for their repetition, so that gets the free room first.
             return count < self._max_workers and self._left_s(count) > 2 * self._warm_up_s
         return count == 0 or (count < self._max_workers and left > MIN_TRIALS_PER_INSTANCE * count)
 

@@ -181,6 +181,17 @@ def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
     assert disk.record.why_stopped == "--time was over"
 
 
+def test_a_long_search_ends_with_its_first_confirmed_bug_and_can_be_resumed(monkeypatch):
+    monkeypatch.setattr(search, "LAST_MINUTE", 0)
+    cluster, disk = FakeCluster(0), FakeDisk()
+    cluster.threads, cluster.failure_rate, cluster.wreck_rate, cluster.sharing_trial = 4, 0, 0, ""
+    run_search(cluster, disk, workers=2)
+    assert [name for name, _ in counted(cluster, disk, repeats=True)] == ["t2"]
+    assert "a bug was confirmed" in disk.record.why_stopped
+    run_search(cluster, disk, workers=2)
+    assert len(counted(cluster, disk)) == len(PLAN)
+
+
 def test_other_commits_are_a_changed_plan_but_the_noise_of_a_warm_up_is_not():
     def warm_up(*labels, pause_s=0.0, is_async=False):
         commits = [UsualMessage(source="api", dest="db", label=label, commits=True) for label in labels]
