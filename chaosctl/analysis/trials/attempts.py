@@ -14,7 +14,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.trials import Change
-from chaosctl.analysis.trials.comparison import Comparison, by_kind, kind_of
+from chaosctl.analysis.trials.comparison import Comparison, Mismatch, by_kind, kind_of
 from chaosctl.analysis.trials.endings import Case, Ending, Fit
 from chaosctl.analysis.trials.normal import is_among
 from chaosctl.analysis.trials.views import Step
@@ -44,6 +44,22 @@ def endings_around(case: Case) -> Between | None:
     low, found, high = (by_kind(case.comparison.compared(rows)) for rows in (none.usual, case.found, whole.usual))
     is_between = all(_is_between(low[kind], found[kind], high[kind], case.comparison) for kind in kinds)
     return Between(none, whole) if is_between and not _was_first_atomic(case) else None
+
+
+def is_left_by_failure(rows: Mismatch, case: Case) -> bool:
+    """Return whether all that is too much may be the first steps of a failed attempt, such as its session.
+
+    A row with an amount, a call and a mail count as doubled all the same.
+    """
+    tables = {row.table for row in rows.surplus}
+    if rows.missing or not any(case.has_failed) or not tables < {row.table for row in case.fits[0].usual}:
+        return False
+    for row in rows.surplus:
+        if (row.store, row.verb) != ("table", "new") or _amount(Counter(case.comparison.seen(row).values())):
+            return False
+    if first := _before_retry(case):
+        return tables <= {row.table for row in first.found} < {row.table for row in case.found}
+    return case.fits[0].ending is Ending.ONE_FAILS
 
 
 def half_done_before_retry(case: Case) -> HalfDone | None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.scenario_output import failed_assertion
 from chaosctl.analysis.history.trials import TracedId, Trial
-from chaosctl.analysis.trials.attempts import Between, endings_around
+from chaosctl.analysis.trials.attempts import Between, endings_around, is_left_by_failure
 from chaosctl.analysis.trials.checks import Anomaly, Name
 from chaosctl.analysis.trials.differences import Difference, difference_at, differences_of, names_text
 from chaosctl.analysis.trials.endings import Case, Ending, Fit
@@ -228,6 +228,8 @@ _HARM_TO_EFFECTS: dict[Name, Harm] = {
 
 
 def _harm_to_rows(anomaly: Anomaly, differences: list[Difference], case: Case) -> Harm:
+    if anomaly.name == "too much" and is_left_by_failure(anomaly.rows, case):
+        return Harm.NOT_ATOMIC
     tokens = set(map(".".join, case.normal.warm_up.tokens))
     trends = {line.trend for line in differences if line.name not in tokens}
     if "more" not in trends and ("less" in trends or any(map(case.unfinished, anomaly.rows.surplus))):

@@ -53,7 +53,7 @@ MIN_TRIALS_PER_INSTANCE = 5
 ENOUGH_MINUTES = 5
 """A default search that has several causes ends after this time."""
 
-LAST_MINUTE = 9
+LAST_MINUTE = 8
 """One that has confirmed a bug gives up all else this long after its start. `--resume` has no such limit."""
 
 OVERTIME_S = 60
@@ -381,10 +381,6 @@ class Searcher:
 
     def _take_turn(self) -> bool:
         """Give work to the idle instances, and start and end instances. Return whether the search goes on."""
-        if self._is_verdict_due():
-            why = f"a bug was confirmed, and {LAST_MINUTE} min were over"
-            self.record.why_not_repeated = self.record.why_stopped = why
-            return False
         self._compare_warm_ups()
         self._pass_on_lessons()
         self._give_trials()
@@ -422,7 +418,8 @@ class Searcher:
                 self.record.workers = max(self.record.workers, busy_count)
 
     def _end_overdue_trials(self) -> None:
-        if self._options.seconds is not None and self._elapsed_s() >= self._options.seconds + OVERTIME_S:
+        seconds = self._options.seconds
+        if self._is_verdict_due() or (seconds is not None and self._elapsed_s() >= seconds + OVERTIME_S):
             for worker in self._active(repeats=False):
                 if worker.trial:
                     worker.dismiss(is_urgent=True)
@@ -492,6 +489,9 @@ class Searcher:
             return "--time was over"
         if self._has_given_up(repeats=False) and not self._active(repeats=False):
             return f"{len(failed)} instances of the application failed"
+        if self._is_verdict_due():
+            self.record.why_not_repeated = f"a bug was confirmed, and {LAST_MINUTE} min were over"
+            return self.record.why_not_repeated
         # The verdict hardly depends on the rest by now.
         certain = [suspect for suspect in self._suspects() if not suspect.symptom.doubt]
         if self._may_end_early and elapsed_s >= ENOUGH_MINUTES * 60 and len(group_by_cause(certain)) > 1:
@@ -525,7 +525,7 @@ class Searcher:
 
     def _repeat_suspects(self) -> None:
         """Repeat one suspect of each cause on an instance that has seen no other faults."""
-        due = self._suspects_to_repeat() if self._model else []
+        due = self._suspects_to_repeat() if self._model and not self._is_verdict_due() else []
         worker = next(iter(self._active(repeats=True)), None)
         # It waits only for instances that run. Another one may wait for its place.
         is_searching = any(each.activity is not None for each in self._active(repeats=False))

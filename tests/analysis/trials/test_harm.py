@@ -34,6 +34,7 @@ def stock(sold):
 
 ALL = ORDER, PAYMENT, AUDIT = [new("orders", item="pen"), new("payments", amount=5), new("audit", what="paid")]
 SHOP = app(ALL, request=writing("orders", "payments", "audit")).twice(ALL * 2)
+ONLY_ONCE = app(ALL).twice(ALL, OK, CONFLICT)
 CREATING = app(ALL, Answer(status="201"), request={"status": "201"})
 TILL = app([PAYMENT, stock(2)]).twice([PAYMENT, PAYMENT, stock(4)])
 SAVED, PUBLISHED = new("history", action="saved"), new("history", action="published")
@@ -53,6 +54,9 @@ HARMS = {
     "between, by an amount": (TILL.fault([PAYMENT, stock(4)], ERROR, OK), NOT_ATOMIC),
     "between, in a race": (TILL.race([PAYMENT, stock(4)], ERROR, OK), NOT_ATOMIC),
     "as many rows, but the success lacks one": (PAGES.fault([SAVED] * 3, ERROR, OK), WRONG),
+    "a first step is left": (ONLY_ONCE.fault([AUDIT, *ALL], ERROR, OK, changes_before_retry=[AUDIT]), NOT_ATOMIC),
+    "it has an amount": (ONLY_ONCE.fault([PAYMENT, *ALL], ERROR, OK, changes_before_retry=[PAYMENT]), DOUBLED),
+    "the loser of a race leaves it": (ONLY_ONCE.race([AUDIT, *ALL], CONFLICT, OK), NOT_ATOMIC),
     "beyond twice": (TILL.fault([PAYMENT, stock(6)], ERROR, OK), DOUBLED),
     "the retry itself is incomplete": (SHOP.fault([*ALL, ORDER, AUDIT], ERROR, OK, changes_before_retry=ALL), LOST),
 }
