@@ -3,6 +3,7 @@
 No line of code is inferred. A trace was logged in a trial of the finding, or after a reset at the very same message.
 """
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
@@ -39,9 +40,10 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
     calls = [hop for hop in hops if not hop.is_answer and hop.sender != CLIENT]
     is_logged = len(hops) == len(set(trial.messages))  # The log of a run that was killed may end early.
     usual = _usual_messages(trial, recording) if calls and is_logged else []
+    crashed = trial.fault.get("target") if trial.fault.get("kind") == "crash" else None
     if usual and trial.fault.get("kind") == "crash":
         calls = _without_start(calls, usual)
-    commits = _Commits(calls, usual)
+    commits = _Commits(calls, usual, crashed)
     statements = [
         Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop)) for hop in _deciding(calls)
     ]
@@ -64,7 +66,9 @@ def _usual_messages(trial: Trial, recording: Recording) -> list[UsualMessage]:
 def _without_start(calls: list[Hop], usual: list[UsualMessage]) -> list[Hop]:
     """Leave out the unrelated messages after a crash, such as the migrations of a program that starts."""
     end = next((position + 1 for position, hop in enumerate(calls) if hop.is_hit), 0)
-    related = [hop for hop in calls[end:] if hop.is_clue or hop.is_deciding or any(_is(hop, each) for each in usual)]
+    related = [
+        hop for hop in calls[end:] if hop.is_clue or _rank(hop) in (1, 2) or any(_is(hop, each) for each in usual)
+    ]
     return calls[:end] + related
 
 
@@ -89,7 +93,7 @@ def _deciding(calls: list[Hop]) -> list[Hop]:
 def _rank(hop: Hop) -> int | None:
     if hop.is_hit:
         return 0
-    if hop.is_deciding and not hop.attempt:
+    if (hop.is_deciding and not hop.attempt) or hop.label in ("ROLLBACK PREPARED", "XA ROLLBACK"):
         return 1
     if hop.is_deciding or (hop.is_clue and not hop.is_read):
         return 2
@@ -139,12 +143,15 @@ def _is(hop: Hop, usual: UsualMessage) -> bool:
 class _Commits:
     """Gives the commits of SQL in the first attempt the numbers that they have without a fault."""
 
-    def __init__(self, calls: list[Hop], usual: list[UsualMessage]) -> None:
+    def __init__(self, calls: list[Hop], usual: list[UsualMessage], crashed: str | None) -> None:
         self._usual = [each for each in usual if each.commits and each.is_sql and not each.is_answer]
         self._sent = [hop for hop in calls if hop.commits and hop.sql and not hop.attempt]
         self._numbers: dict[int, int] = {}  # By the ID of the message.
         free = dict(enumerate(self._usual, 1))
+        hit_id = next((hop.id for hop in calls if hop.is_hit), math.inf)
         for hop in self._sent:
+            if hop.sender == crashed and hop.id > hit_id:  # A new process may send the same for another reason.
+                continue
             if number := next((number for number, each in free.items() if _is(hop, each)), 0):
                 self._numbers[hop.id] = number
                 if hop.fate in ("confirmed", "empty"):  # Otherwise, the program may try it again.

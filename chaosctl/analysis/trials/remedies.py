@@ -11,10 +11,10 @@ _ATOMIC_COMMAND = "Check and write in one atomic command or script, or hold a lo
 _CACHE = "If one store is a cache, clear it after the commit and version its keys. Otherwise, hold a lock across both."
 _FENCING = "Guard the write with a fencing token or a conditional write, because any lock or lease can be outlasted."
 _DURABLE = "Let the server sync to disk before it confirms, or keep this data in one that does."
-_LATE_ACK = "Commit the job with its data (an outbox), and mark or acknowledge it only after its work is done."
+_LATE_ACK = "Mark or acknowledge a job only after its work is done, and commit the job with its data (an outbox)."
 _BARRIER = "Let a compensation undo only what was done, and leave a record that refuses the step if it comes later."
 _DECISION = "Store the decision before the second phase, and let a recovery end each prepared branch by it."
-_ONE_LEADER = "Let a replica lead only while the store confirms its lease, and never after an error."
+_ONE_LEADER = "Let a replica lead only while the store confirms its lease, and guard its writes with a fencing token."
 _CURSOR = (
     "Let the reader mark each row as done, because rows can be committed in another order than that of their keys."
 )

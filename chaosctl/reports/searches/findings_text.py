@@ -83,6 +83,8 @@ def summary(exploration: ApplicationExploration) -> Iterator[str]:
     yield from _other_trials(exploration)
     if any(exploration.endings.values()):
         yield "Endings: {}.".format(", ".join(f"{name} {count}" for name, count in exploration.endings.items()))
+        if (others := exploration.tried - sum(exploration.endings.values())) > 0:
+            yield f"{count_text(others, 'trial')} compared no rows. A burst of resets tests only the recovery."
 
 
 def tried_rows(exploration: ApplicationExploration) -> list[tuple[str, ...]]:

@@ -141,3 +141,9 @@ def test_the_annotation_is_at_the_logged_line_only_if_the_repository_has_it(file
 def test_the_remedy_for_a_half_done_two_phase_commit_is_its_log():
     bank = app(ROWS, request={"messages": [message(label="XA PREPARE", commits=True, is_prepare=True), *USUAL]})
     assert "Store the decision" in explore(bank.fault(ROWS[:1], ERROR)).findings[0].remedy
+
+
+def test_a_commit_of_the_restarted_program_is_not_counted_to_the_request():
+    traffic = Traffic().call("INSERT orders").call("INSERT payments", "call", "").call("INSERT feed")
+    (finding,) = explore(traffic.trial(ERROR, fault={"kind": "crash", "target": "api"})).findings
+    assert finding.commits.startswith("In this trial, commit 1 of 3 lasted.")
