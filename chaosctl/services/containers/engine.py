@@ -102,7 +102,7 @@ class ContainerSignals:
 
     async def wait_until_applied(self) -> None:
         """Wait for the signals that were sent so far."""
-        if self._last_applied and self.are_pending:
+        if self._last_applied is not None and self.are_pending:
             await self._last_applied.wait()
 
     async def apply(self, report: Callable[[str, str], None]) -> None:
