@@ -529,7 +529,9 @@ def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
     """Drop repeats, and let the kinds of trials take turns."""
     by_kind: defaultdict[tuple[str, bool, bool], list[PlannedTrial]] = defaultdict(list)
     for trial in {trial.name: trial for trial in trials}.values():
-        by_kind[trial.fault["kind"], "race" in trial.fault, "with" in trial.fault].append(trial)
+        # A pause with a race stays behind the plain pauses, whose findings are easier to read.
+        is_race = "race" in trial.fault and trial.fault["kind"] != "pause"
+        by_kind[trial.fault["kind"], is_race, is_race and "with" in trial.fault].append(trial)
     likeliest_first = sorted(by_kind, key=lambda kind: (kind[0] != "reset", not kind[2], not kind[1]))
     return _in_turns(by_kind[kind] for kind in likeliest_first)
 
