@@ -34,6 +34,8 @@ TABLE = re.compile(
     re.MULTILINE,
 )
 CONSOLE = re.compile(r"^```console\n\$ (?P<command>chaosctl .+)\n(?P<written>(?:(?!```).*\n)*)(?=```$)", re.MULTILINE)
+FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
+"""The name and the content of a file that a page asks its reader to create."""
 
 
 @dataclass(frozen=True)
@@ -50,7 +52,7 @@ class Shown:
         """Run the command, and return the lines that the page should have."""
         if self.rows:
             return _table(json.loads(_output(f"{self.command} --json")), self.rows)
-        lines = [line.rstrip() for line in _output(self.command).splitlines()]
+        lines = [line.rstrip() for line in _output(self.command, self.page).splitlines()]
         ends = [number for number, line in enumerate(lines, 1) if line.startswith("  Next:")]
         return lines[: ends[0]] if ends else lines
 
@@ -74,9 +76,17 @@ def arguments(command: str) -> list[str]:
     return subprocess.run(words, cwd=ROOT, check=True, capture_output=True, text=True).stdout.split("\0")[:-1]
 
 
-@cache  # The Chinese page has the same commands.
-def _output(command: str) -> str:
+def save_files(page: Path, folder: Path) -> None:
+    """Create the files that a page asks its reader to save."""
+    for name, content in FILE_TO_SAVE.findall(page.read_text("utf-8")):
+        (folder / name).write_text(content, "utf-8")
+
+
+@cache  # The Chinese page has the same tables.
+def _output(command: str, with_files_of: Path | None = None) -> str:
     with tempfile.TemporaryDirectory() as folder:
+        if with_files_of:
+            save_files(with_files_of, Path(folder))
         words = [sys.executable, "-m", "chaosctl", *arguments(command)]
         environment = {"COLUMNS": COLUMNS, "PYTHONUTF8": "1"}
         result = subprocess.run(words, cwd=folder, env=environment, check=False, capture_output=True, text=True)

@@ -47,8 +47,6 @@ LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
 """The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
 IN_REAL_TIME = [pytest.mark.processes, pytest.mark.timeout(3600)]
 """Marks for running a page's commands as written. The comparisons of real servers can take more than 15 minutes."""
-FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
-"""The name and the content of a file that a page asks its reader to create."""
 HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
@@ -92,6 +90,12 @@ def test_the_documentation_has_few_short_pages():
         prose = [table.sub("", text) for text in prose]
     prose = [re.sub(r"\| `chaosctl .+\|$", "", text, flags=re.MULTILINE) for text in prose]
     assert sum(len(re.findall(r"[^\s|%]+", text)) for text in prose) <= MAX_WORDS
+
+
+def test_the_readme_is_short_and_begins_with_two_commands():
+    readme = ROOT / "README.md"
+    assert [command.text for command in find_commands(readme)[:2]] == ["make demo", "make test"]
+    assert len(readme.read_text("utf-8").split()) < 700
 
 
 def test_claims_have_the_same_verdict_in_both_languages():
@@ -193,8 +197,7 @@ def test_commands_exit_as_documented(page, checkout):
 
     Commands of tables and of extend.md have tests of their own, and test_wheel.py runs those of the README.
     """
-    for name, source in FILE_TO_SAVE.findall(page.read_text("utf-8")):
-        (checkout / name).write_text(source, "utf-8")
+    write_tables.save_files(page, checkout)
     skipped = {*NOT_RUN, *(table.command for table in TABLES)}
     if page.name == "results.zh.md":
         skipped |= {command.text for name in ("results.md", TRANSACTIONS) for command in find_commands(DOCS / name)}
@@ -225,7 +228,8 @@ def test_no_exemption_is_unused():
 
 @pytest.mark.parametrize("page", [ROOT / "README.md", DOCS / "your-service.md"], ids=lambda page: page.name)
 def test_the_service_is_shown_as_it_is(page):
-    shown, *_ = re.findall(r"```toml\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
+    blocks = re.findall(r"```toml\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
+    shown = next(block for block in blocks if "[system.service]" in block)
     assert shown in (ROOT / "examples" / "kvd" / "kvd.toml").read_text("utf-8")
 
 

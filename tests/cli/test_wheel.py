@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.services.servers.system import load_system
+from scripts.write_tables import save_files
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands
 from tests.conftest import IS_FULL
 
@@ -50,6 +51,7 @@ def test_commands_of_the_readme_need_no_checkout(chaosctl):
     """CI only validates the experiments that need real time. `make conformance` runs them."""
     if install_command := load_system("postgresql").install_command() or load_system("redis").install_command():
         pytest.skip(install_command)
+    save_files(ROOT / "README.md", Path())
     for command in dict.fromkeys(find_commands(ROOT / "README.md")):
         if command.text in NOT_RUN:
             continue
