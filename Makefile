@@ -2,6 +2,8 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+LOCK := requirements-dev.txt
+INSTALL := $(BIN)/pip install -qq --disable-pip-version-check --constraint $(LOCK)
 SEEDS := 2000
 # Test workers. Many tests wait for processes, so more workers than cores pay off. tests/conftest.py sets the order.
 AT_ONCE := 5
@@ -50,6 +52,28 @@ docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs
 	$(BIN)/python scripts/write_tables.py
 	$(BIN)/python scripts/draw_report.py
 
+.PHONY: lock coverage site wheel
+lock: | $(VENV)  ## Lock the versions for development and CI, after a change of pyproject.toml. UPGRADE=1 takes the newest.
+	@$(INSTALL) uv
+	$(BIN)/uv pip compile pyproject.toml --quiet --universal --python-version 3.11 --all-extras --no-annotate \
+		--custom-compile-command "make lock" --output-file $(LOCK) $(if $(UPGRADE),--upgrade)
+
+coverage: $(VENV)/.developer  ## The lines and branches that TESTS reach, also in subprocesses.
+	rm -rf .coverage
+	$(BIN)/coverage run $(PYTEST) -m '$(TESTS)'; tests=$$?; \
+		$(BIN)/coverage combine --quiet && $(BIN)/coverage report && $(BIN)/coverage html -d build/coverage && exit $$tests
+
+site: $(VENV)/.installed  ## The documentation with search and a gallery of reports, in build/site. A broken link fails.
+	@$(INSTALL) -e '.[site]'
+	$(BIN)/python scripts/write_site.py
+
+wheel: | $(VENV)  ## Build the wheel in dist, install it in an empty environment, and run an experiment there.
+	rm -rf dist build/wheel
+	$(BIN)/pip wheel -qq --disable-pip-version-check --no-deps --wheel-dir dist .
+	$(BIN)/python -m venv build/wheel
+	build/wheel/bin/pip install -qq --disable-pip-version-check dist/*.whl
+	cd build/wheel && bin/chaosctl run raft/crash && bin/chaosctl report --html
+
 .PHONY: baselines
 baselines: $(VENV)/.developer  ## Saves every committed baseline again. Read the diff before you commit it.
 	$(BIN)/chaosctl report --save-baseline $(patsubst %.baseline.json,%.toml,$(shell git ls-files '*.baseline.json'))
@@ -61,7 +85,7 @@ soak: $(VENV)/.developer  ## 2,000 seeds of each pattern under random faults. Re
 	done; exit $$status
 
 versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate the same bytes as this one.
-	for each in $(PYTHONS); do $$each -m venv $(VENV)/$$each && $(VENV)/$$each/bin/pip install -q -e '.[dev]' || exit 1; done
+	for each in $(PYTHONS); do $$each -m venv $(VENV)/$$each && $(VENV)/$$each/bin/pip install -q -c $(LOCK) -e '.[dev]' || exit 1; done
 	CHAOSCTL_PYTHONS="$(PYTHONS:%=$(CURDIR)/$(VENV)/%/bin/python)" \
 		$(BIN)/pytest -n 2 tests/runner/runtimes/test_simulation_reproducible.py
 
@@ -96,15 +120,15 @@ $(VENV):
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "chaosctl needs Python 3.11 or newer. Try: make PYTHON=python3.12 $(MAKECMDGOALS)")'
 	@$(PYTHON) -m venv $(VENV) >/dev/null || { rm -rf $(VENV); echo "Python cannot create $(VENV). On Debian and Ubuntu: apt install python3-venv"; exit 1; }
 
-$(VENV)/.installed: pyproject.toml | $(VENV)
+$(VENV)/.installed: pyproject.toml $(LOCK) | $(VENV)
 	@echo "Installing chaosctl into $(VENV) ..."
-	@$(BIN)/pip install -qq --disable-pip-version-check -e .
+	@$(INSTALL) -e .
 	@touch $@
 
 # The pip that comes with Python 3.11 needs twice as long for so many packages.
-$(VENV)/.developer: pyproject.toml | $(VENV)
-	@$(BIN)/pip install -qq --disable-pip-version-check 'pip>=25'
-	@$(BIN)/pip install -qq --disable-pip-version-check -e '.[dev]'
+$(VENV)/.developer: pyproject.toml $(LOCK) | $(VENV)
+	@$(INSTALL) 'pip>=25'
+	@$(INSTALL) -e '.[dev]'
 	@touch $(VENV)/.installed $@
 
 clean:

@@ -15,6 +15,7 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.experiment import library
 from chaosctl.reports.html import page
 from chaosctl.runner.planning import load_plan
+from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -25,13 +26,17 @@ WIDTH_PX, HEIGHT_PX = 1280, 1020
 
 def sample() -> str:
     """Return the HTML report of a split brain."""
-    plan = load_plan(
-        library.find_experiment("split-brain/two-three-both-serve"), seed=None, overrides=(), simulate=True
-    )
+    _, html = report_of("split-brain/two-three-both-serve")
+    return html
+
+
+def report_of(experiment: str) -> tuple[RunResult, str]:
+    """Simulate a built-in experiment, and return the run with its HTML report."""
+    plan = load_plan(library.find_experiment(experiment), seed=None, overrides=(), simulate=True)
     results = Path("results")
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        run_in_simulation(plan, results)
-        return page.render(read_run(find_runs([plan.experiment.name], results)[0]))
+        run = run_in_simulation(plan, results)
+        return run, page.render(read_run(find_runs([plan.experiment.name], results)[0]))
 
 
 def screenshot(html: Path, picture: Path) -> None:
