@@ -4,6 +4,7 @@ import gc
 import os
 import re
 import signal
+import sys
 from collections.abc import Callable, Iterable
 from contextlib import chdir
 from dataclasses import dataclass, replace
@@ -100,6 +101,11 @@ def _group_in_lanes(items: list[pytest.Item]) -> None:
             group = GROUPS.get(item.path.parent.name, "processes")
             lane = number % LANES.get(group, 1)
             item.add_marker(pytest.mark.xdist_group(f"{group}-{lane}"))
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if sys.platform != "linux" and item.get_closest_marker("linux"):
+        pytest.skip("needs Linux")
 
 
 HERE = Path(__file__).parent

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from chaosctl.runner.runtimes.__main__ import serve
-from chaosctl.support.errors import require_linux
+from chaosctl.support.errors import require_real_processes
 
 
 def node(
@@ -15,5 +15,5 @@ def node(
 
     Example: maelstrom test -w lin-kv --bin chaosctl --node-count 3 -- node multi-paxos
     """
-    require_linux()
+    require_real_processes()
     serve(pattern)

@@ -14,7 +14,7 @@ from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.experiment.variables import tables_with_secrets, unset_variable_text
-from chaosctl.support.errors import BadInput, require_linux
+from chaosctl.support.errors import BadInput, require_real_processes
 from chaosctl.support.masking import references
 
 INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", ".sh": "sh"}
@@ -26,7 +26,7 @@ def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
 
     Raises BadInput if a program, or an environment variable that it is given, is missing.
     """
-    require_linux()
+    require_real_processes()
     _require_environment_variables(experiment, toml_file)
 
     services = {

@@ -24,7 +24,7 @@ from chaosctl.runner.hosting import host_on_processes, host_recorded_simulation,
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunResult, RunStatus, make_recording
-from chaosctl.support.errors import require_linux
+from chaosctl.support.errors import require_real_processes
 
 if TYPE_CHECKING:
     from chaosctl.runner.trials.driver import TrialQueue
@@ -47,7 +47,7 @@ def run_on_processes(
     cannot finish.
     """
     plan.experiment.code.activate()
-    require_linux()
+    require_real_processes()
     plan.subject.check_machine()
     folder = RunFolder.create(plan, results_folder, "processes", slowdown)
     recorder = Recorder.to_folder(folder.path)

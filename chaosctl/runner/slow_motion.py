@@ -14,7 +14,7 @@ from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
-from chaosctl.support.errors import ExitCode, require_linux
+from chaosctl.support.errors import ExitCode, require_real_processes
 
 
 def run_slow_enough(
@@ -24,7 +24,7 @@ def run_slow_enough(
 
     If the machine disturbs the run all the same, repeat it more slowly. `notify` receives notices for the user.
     """
-    require_linux()
+    require_real_processes()
     if not plan.subject.can_run_slower:
         return run_with_control(plan, results_folder, watch, notify)
 

@@ -33,7 +33,7 @@ from chaosctl.support.errors import (
     RunError,
 )
 
-if sys.platform == "linux":
+if sys.platform in ("linux", "darwin"):
     import resource  # Not on demand: an import fails when descriptors or memory have run out.
 
 user_files: set[str] = set()
@@ -279,7 +279,7 @@ def _was_memory_short() -> bool:
 
 def _soft_limit(name: str) -> int | None:
     """Return a resource limit of this process, or None if none is known."""
-    if sys.platform != "linux":
+    if sys.platform not in ("linux", "darwin"):
         return None
     limit = resource.getrlimit(getattr(resource, name))[0]
     return None if limit == resource.RLIM_INFINITY else limit

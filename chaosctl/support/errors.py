@@ -122,11 +122,11 @@ def resolve_all(resolve: Callable[[str], T], names: Iterable[str]) -> list[T]:
     return results
 
 
-def require_linux() -> None:
+def require_real_processes() -> None:
     """Raise MissingRequirement unless this machine can run nodes as real processes."""
-    if sys.platform != "linux":
+    if sys.platform not in ("linux", "darwin"):
         raise MissingRequirement(
-            "Real processes need Linux: use a Linux container, or `chaosctl run --simulate` for a pattern."
+            "Real processes need Linux or macOS: use WSL 2, or `chaosctl run --simulate` for a pattern."
         )
 
 

@@ -1,4 +1,4 @@
-"""A `sitecustomize` that hides from chaosctl what Windows or macOS lacks.
+"""A `sitecustomize` that hides from chaosctl what Windows lacks.
 
 test_not_linux.py installs it, and Python imports it at the start of each process. It replaces `__import__`, so that
 only the modules of chaosctl are affected. Other packages still see everything, because they really run on Linux.
@@ -10,6 +10,7 @@ import sys
 import sysconfig
 from types import ModuleType
 
+import psutil  # noqa: F401 - it knows no platform "other".
 import trio  # noqa: F401 - it chooses its event loop by sys.platform.
 
 MISSING_MODULES = {"fcntl", "grp", "posix", "pty", "pwd", "resource", "syslog", "termios", "tty"}

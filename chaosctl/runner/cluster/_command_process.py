@@ -11,6 +11,7 @@ import sys
 import tempfile
 from contextlib import suppress
 
+from chaosctl.services.linux.process_tree import signal_group
 from chaosctl.support.masking import expand, mask_bytes
 
 MAX_OUTPUT_CHARS = 200
@@ -43,8 +44,7 @@ def _run(command: list[str], timeout_s: float) -> None:
             problem = f"ended with status {status}" if status else ""
         except subprocess.TimeoutExpired:
             problem = f"did not end within {timeout_s:g} s"
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
+        signal_group(process.pid, signal.SIGKILL)
         process.wait()
         if problem:
             output.seek(0)

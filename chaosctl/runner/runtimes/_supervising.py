@@ -12,11 +12,10 @@ No process outlives the run:
 - A process that left its group is adopted by the supervisor (PR_SET_CHILD_SUBREAPER) and killed at the end.
 - If the supervisor is killed, the nodes get SIGKILL (PR_SET_PDEATHSIG), and the runner kills their groups.
 
-macOS has neither option. There, built-in nodes exit when stdin closes, and a process that left its group survives.
+macOS has neither option. There, `process_tree.py` searches for orphans, and built-in nodes exit when stdin closes.
 """
 
 import contextlib
-import ctypes
 import gc
 import importlib
 import os
@@ -35,12 +34,16 @@ from chaosctl.node.host import SETTINGS_VARIABLE, Settings
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
-from chaosctl.services.linux.process_tree import PR_SET_PDEATHSIG
+from chaosctl.services.linux.process_tree import (
+    adopt_orphans,
+    descendants,
+    orphans_of,
+    signal_group,
+    signal_tree,
+    signal_when_orphaned,
+)
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError
-
-PR_SET_CHILD_SUBREAPER = 36
-"""An option of prctl(2)."""
 
 READ_BYTES = 1 << 16
 
@@ -75,7 +78,11 @@ def main() -> None:
 
     if node_main is not None:
         node_main()
-    elif run_folder:
+        return
+    if os.getppid() != int(runner_pid):  # The runner was killed, and could not end its scenarios.
+        for pid in orphans_of(int(runner_pid)):
+            signal_tree(pid, signal.SIGKILL)
+    if run_folder:
         remove_data(Path(run_folder), service_nodes.split(",") if service_nodes else ())
 
 
@@ -99,9 +106,9 @@ class SupervisorLoop:
             signal.signal(number, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, self._on_sigterm)
 
-        _prctl(PR_SET_CHILD_SUBREAPER, 1)
+        adopt_orphans()
         # End of file is not enough: a fork of the runner may keep the other end of the socket open.
-        _prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
+        signal_when_orphaned(signal.SIGTERM)
         if os.getppid() != runner_pid:  # The runner exited before that took effect.
             self._is_ending = True
 
@@ -184,7 +191,7 @@ class SupervisorLoop:
             status = _exit_status(pid)
             if status is not None:
                 self._reported_pids.add(pid)
-                _kill_group(pid)  # Safe: the unreaped leader still reserves the group's ID.
+                signal_group(pid, signal.SIGKILL)  # Safe: the unreaped leader still reserves the group's ID.
                 start = self._unreaped_nodes[pid]
                 self._send(Exited(start.node, start.incarnation, pid, status), [])
         if not self._reported_pids:
@@ -199,17 +206,17 @@ class SupervisorLoop:
         self._is_ending = True
 
     def _kill_all(self) -> None:
-        """Kill all nodes, and then all other children. We repeat that, because we adopt their children in turn."""
-        for pid in self._unreaped_nodes:
-            _kill_group(pid)
+        """Kill all nodes and their descendants. We repeat that, because they may fork meanwhile."""
         deadline = time.monotonic() + KILL_TIMEOUT_S
         while True:
-            has_children = _reap_all()
-            if not has_children or time.monotonic() >= deadline:
-                return
-            for pid in _child_pids():
+            pids = descendants(os.getpid())
+            for pid in pids:
                 with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.kill(pid, signal.SIGKILL)
+            while self._unreaped_nodes:
+                signal_group(self._unreaped_nodes.popitem()[0], signal.SIGKILL)
+            if not (_reap_all() or pids) or time.monotonic() >= deadline:
+                return
             time.sleep(KILL_POLL_S)
 
 
@@ -222,7 +229,7 @@ def _set_up_child(descriptors: list[int], supervisor_pid: int) -> None:
     for number, descriptor in enumerate(descriptors):
         os.dup2(descriptor, number)
         os.close(descriptor)
-    _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+    signal_when_orphaned(signal.SIGKILL)
     if os.getppid() != supervisor_pid:  # The supervisor exited before that took effect.
         os.kill(os.getpid(), signal.SIGKILL)
 
@@ -258,7 +265,7 @@ def _preload_pattern(settings: Settings) -> None:
 
 def _exit_status(pid: int) -> int | None:
     """Return a child's exit status without reaping it: negative for a signal, None if it is still running."""
-    if not hasattr(os, "waitid"):  # macOS before Python 3.13.
+    if sys.platform != "linux":  # macOS has `waitid` only since Python 3.13.
         ended, status = os.waitpid(pid, os.WNOHANG)
         return os.waitstatus_to_exitcode(status) if ended else None
     result = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
@@ -273,7 +280,7 @@ def _reap_adopted(node_pids: set[int]) -> None:
     `waitid` shows one ended child at a time, and shows the same one until it is reaped. So we cannot look past a node
     that has ended. The remaining children wait for the call after its `Forget`.
     """
-    if not hasattr(os, "waitid"):
+    if sys.platform != "linux":
         return
     with contextlib.suppress(ChildProcessError):
         while result := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
@@ -290,29 +297,6 @@ def _reap_all() -> bool:
     except ChildProcessError:
         return False
     return True
-
-
-def _child_pids() -> list[int]:
-    """Return the ids of our children, adopted ones too (Linux; elsewhere none)."""
-    children = []
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError):  # It ended while we looked.
-            # The format is "pid (name) state parent ...", and the name may contain brackets itself.
-            after_name = path.read_text().rpartition(")")[2]
-            _state, parent, *_ = after_name.split()
-            if int(parent) == os.getpid():
-                children.append(int(path.parent.name))
-    return children
-
-
-def _kill_group(pid: int) -> None:
-    with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS gives EPERM for a group of zombies.
-        os.killpg(pid, signal.SIGKILL)
-
-
-def _prctl(option: int, value: int) -> None:
-    if sys.platform == "linux":
-        ctypes.CDLL(None).prctl(option, value, 0, 0, 0)
 
 
 def _on_sigchld(_number: int, _frame: object) -> None:

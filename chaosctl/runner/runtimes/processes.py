@@ -40,7 +40,7 @@ from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProb
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, read_excerpt
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Report, Start, Started, Supervisor
 from chaosctl.runner.runtimes.timers import Timers
-from chaosctl.services.linux.process_tree import descendants, is_waiting, signal_tree
+from chaosctl.services.linux.process_tree import descendants, is_waiting, signal_group, signal_tree
 from chaosctl.support.errors import RunError
 
 STARTUP_POLL_S = 0.02
@@ -336,8 +336,7 @@ class _Process:
         if self.launch.has_detached_children:
             signal_tree(self.pid, signal_number)
         else:
-            with suppress(ProcessLookupError):
-                os.killpg(self.pid, signal_number)
+            signal_group(self.pid, signal_number)
 
 
 class _StderrLog(NamedTuple):

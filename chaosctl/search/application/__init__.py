@@ -35,7 +35,7 @@ from chaosctl.search.application.search import TRIES, Progress, Searcher
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support import masking
 from chaosctl.support.error_messages import converting_errors
-from chaosctl.support.errors import ExitCode, RunError, require_linux
+from chaosctl.support.errors import ExitCode, RunError, require_real_processes
 from chaosctl.support.text import safe_name, shell_argument
 
 
@@ -57,7 +57,7 @@ def explore_application(
         if cluster:
             cluster.require_files(job)
         else:
-            require_linux()
+            require_real_processes()
         saved = stack.enter_context(closing(SavedSearch(file, experiment, options)))
         if options.resumes and not saved.open_newest(results):
             progress.say("No earlier search has come as far as its plan, so a new one begins.")

@@ -2,8 +2,11 @@
 
 import os
 import re
+import sys
 import time
 from pathlib import Path
+
+import psutil
 
 from chaosctl.search.pool.local import core_count
 
@@ -42,14 +45,16 @@ class Capacity:
 
 def _idle_s() -> float:
     """Return how long the cores that we may use have been idle, in sum."""
-    ours = {f"cpu{number}" for number in os.sched_getaffinity(0)}
-    rows = (line.split() for line in Path("/proc/stat").read_text().splitlines())
-    return sum(int(row[4]) + int(row[5]) for row in rows if row and row[0] in ours) / os.sysconf("SC_CLK_TCK")
+    cores = psutil.cpu_times(percpu=True)
+    if sys.platform == "linux":
+        ours = os.sched_getaffinity(0)
+        return sum(core.idle + core.iowait for number, core in enumerate(cores) if number in ours)
+    return sum(core.idle for core in cores)
 
 
 def _available_bytes() -> int:
     """Return the free memory of the machine, or of our container if that has less."""
-    available = int(re.findall(r"MemAvailable: +([0-9]+)", Path("/proc/meminfo").read_text())[0]) * 1024
+    available: int = psutil.virtual_memory().available
     try:
         limit, used = (int(Path(f"/sys/fs/cgroup/memory.{name}").read_text()) for name in ("max", "current"))
         cached = re.findall(r"^inactive_file ([0-9]+)", Path("/sys/fs/cgroup/memory.stat").read_text(), re.MULTILINE)

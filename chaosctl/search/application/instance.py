@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Literal
 
 import msgspec
+import psutil
 import trio
 
 from chaosctl.analysis.history.event_types.runner import Died
@@ -48,10 +49,10 @@ from chaosctl.runner.trials.driver import QueuedTrial
 from chaosctl.runner.trials.warm_up import Lessons
 from chaosctl.search.application.resume import mark_as_running
 from chaosctl.search.application.sharing import Shares, SharingWatcher, places_of
-from chaosctl.services.linux.process_tree import signal_tree, wake_when_orphaned
+from chaosctl.services.linux.process_tree import signal_tree, signal_when_orphaned
 from chaosctl.support import progress
 from chaosctl.support.error_messages import converting_errors
-from chaosctl.support.errors import BadInput, ChaosctlError, MissingRequirement, RunError, require_linux
+from chaosctl.support.errors import BadInput, ChaosctlError, MissingRequirement, RunError, require_real_processes
 from chaosctl.support.registry import load as load_class
 
 MAX_LESSON_BYTES = 32_000
@@ -170,7 +171,7 @@ def file_digest(file: Path) -> str:
 
 def main() -> None:
     parent = os.getppid()
-    wake_when_orphaned()
+    signal_when_orphaned(signal.SIGCONT)  # If it is stopped then, it would stay for ever.
     orders = io.FileIO(sys.stdin.fileno(), closefd=False)  # A thread that holds a buffer would block the exit.
     if not (line := orders.readline()).endswith(b"\n"):
         return
@@ -187,7 +188,7 @@ def main() -> None:
         signal.signal(signal.SIGTERM, on_sigterm)
         threading.Thread(target=link.read_orders, args=(orders,), daemon=True).start()
         with converting_errors():
-            require_linux()
+            require_real_processes()
             signal.signal(signal.SIGCONT, link.on_sigcont)
             threading.Thread(target=link.send_pulse, daemon=True).start()
             plan = _plan(job)
@@ -338,6 +339,8 @@ class _Link:
 
 def _has_stopped_child() -> bool:
     """Return whether the supervisor or a scenario is frozen. No fault pauses those."""
-    with suppress(ChildProcessError):
-        return os.waitid(os.P_ALL, 0, os.WSTOPPED | os.WNOHANG | os.WNOWAIT) is not None
+    with suppress(ChildProcessError, psutil.Error):
+        if sys.platform == "linux":  # psutil would read all processes of the machine for each pulse.
+            return os.waitid(os.P_ALL, 0, os.WSTOPPED | os.WNOHANG | os.WNOWAIT) is not None
+        return any(child.status() == psutil.STATUS_STOPPED for child in psutil.Process().children())
     return False

@@ -1,7 +1,7 @@
 """Finds what the programs of an instance use, and those of a second instance on this machine would use too.
 
 A file that nobody reads, such as a log, carries nothing from one instance to another. Its time of access tells that:
-with the usual mount option `relatime`, the first read after each write sets it.
+with the usual mount option `relatime`, the first read after each write sets it. On macOS, every file counts as read.
 
 It runs in the process of the instance. It cannot see a file that only the program's code names, if that file is outside
 the program's folder and closed again, nor that a program only tests whether a file exists. A fixed port in the
@@ -9,8 +9,8 @@ ephemeral range shows only when a second instance fails.
 """
 
 import os
-import re
 import stat
+import sys
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -18,13 +18,15 @@ from itertools import chain, islice
 from pathlib import Path
 
 import msgspec
+import psutil
 
 from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE, LATEST_LINK
 from chaosctl.experiment.model import Experiment
 from chaosctl.services.adapter.commands import ABSOLUTE_PATH
 from chaosctl.services.adapter.sqlite_files import written_since
-from chaosctl.services.linux.addresses import EPHEMERAL_RANGE_FILE
-from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.linux.addresses import ephemeral_ports, is_reserved
+from chaosctl.services.linux.process_tree import descendants, open_files
+from chaosctl.services.linux.tcp_table import connections_of
 from chaosctl.support.masking import expand, mask
 
 MAX_SCANNED_FILES = 30_000
@@ -37,9 +39,6 @@ SCAN_SHARE = 0.005
 """Scans between trials take at most this share of a core."""
 
 MAX_WATCHED_FILES = 1000
-
-LISTENING = "0A"
-"""The state of a socket in /proc/net/tcp."""
 
 
 class Shares(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -81,8 +80,8 @@ class SharingWatcher:
         held = _open_for_writing(programs) - _open_for_writing([os.getpid()])
         new = self._newly_written(chain(held, *map(files_in, self._places)), f"{run_folder.resolve()}/")
         if new.keys() - held:  # Those that another process writes are not ours, such as a `tee` of our output.
-            everyone = (int(path.name) for path in Path("/proc").glob("[0-9]*"))
-            self._foreign |= (new.keys() - held) & _open_for_writing(everyone)
+            written = {file for file, mode in open_files(psutil.pids()) if mode not in ("r", None)}
+            self._foreign |= (new.keys() - held) & written
         files = sorted(new.keys() - self._foreign)
         for file in files:
             self._access_times[file] = new[file].st_atime_ns
@@ -127,7 +126,7 @@ def files_in(place: Path) -> Iterator[str]:
 def _may_be_read(file: str, status: os.stat_result) -> bool:
     """SQLite reads from memory what it has written, and some disks do not record reads."""
     with suppress(OSError):
-        is_unrecorded = os.statvfs(file).f_flag & os.ST_NOATIME
+        is_unrecorded = sys.platform != "linux" or os.statvfs(file).f_flag & os.ST_NOATIME
         return bool(status.st_atime_ns > status.st_mtime_ns or is_unrecorded or written_since(0, [file]))
     return True
 
@@ -142,16 +141,13 @@ def _shown(file: str) -> str:
 
 
 def _fixed_ports(programs: list[int]) -> Iterator[int]:
-    """Yield the ports that neither chaosctl nor Linux has chosen. Those of a private network are not listed here."""
-    sockets = {target for _link, target in _descriptors(programs)}
-    reserved = re.findall(r"@chaosctl-port-([0-9]+)", Path("/proc/net/unix").read_text(errors="replace"))
-    first_ephemeral, last_ephemeral = map(int, EPHEMERAL_RANGE_FILE.read_text().split())
-    for table in Path("/proc/net").glob("tcp*"):
-        for row in map(str.split, table.read_text().splitlines()[1:]):
-            port = int(row[1].rpartition(":")[2], 16)
-            is_chosen = str(port) in reserved or first_ephemeral <= port <= last_ephemeral
-            if row[3] == LISTENING and f"socket:[{row[9]}]" in sockets and not is_chosen:
-                yield port
+    """Yield the ports that neither chaosctl nor the system has chosen, but none of a private network."""
+    if sys.platform == "linux":  # It would read its whole table again for each process.
+        sockets = [each for each in psutil.net_connections("tcp") if each.pid in programs]
+        ports = {each.laddr.port for each in sockets if each.laddr and each.status == psutil.CONN_LISTEN}
+    else:
+        ports = {each.local_port for each in connections_of(programs) if each.status == psutil.CONN_LISTEN}
+    return (port for port in ports if port not in ephemeral_ports() and not is_reserved(port))
 
 
 def _walk(place: str) -> Iterator[str]:
@@ -165,18 +161,4 @@ def _walk(place: str) -> Iterator[str]:
 
 
 def _open_for_writing(pids: Iterable[int]) -> set[str]:
-    files = set()
-    for link, target in _descriptors(pids):
-        if target.startswith("/") and not target.startswith(("/dev/", "/proc/")):
-            with suppress(OSError):
-                if os.lstat(link).st_mode & stat.S_IWUSR:
-                    files.add(target)
-    return files
-
-
-def _descriptors(pids: Iterable[int]) -> Iterator[tuple[str, str]]:
-    for pid in pids:
-        with suppress(OSError), os.scandir(f"/proc/{pid}/fd") as links:  # It has ended, or is another user's.
-            for link in links:
-                with suppress(OSError):
-                    yield link.path, os.readlink(link)
+    return {file for file, mode in open_files(pids) if mode != "r" and not file.startswith(("/dev/", "/proc/"))}

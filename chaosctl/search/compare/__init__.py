@@ -34,7 +34,7 @@ from chaosctl.runner.slow_motion import slowdown_to_repeat
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
-from chaosctl.support.errors import ExitCode, RunError, require_linux
+from chaosctl.support.errors import ExitCode, RunError, require_real_processes
 from chaosctl.support.text import safe_name
 
 AVAILABILITY_WINDOWS = 80
@@ -204,7 +204,7 @@ def prepare_process_runs(comparison: Comparison, folder: Path) -> RunJobs:
 
     A busy machine may still disturb a run. Then the whole comparison starts over, once, at a larger one.
     """
-    require_linux()
+    require_real_processes()
     plans = [plan_of(SeedJob(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
     can_run_slower = all(plan.subject.can_run_slower for plan in plans)
     if can_run_slower:

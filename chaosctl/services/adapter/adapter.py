@@ -38,11 +38,10 @@ from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, Sy
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.adapter.workers import PinningUnderLoad, WorkerPool
-from chaosctl.services.linux.addresses import split_address
+from chaosctl.services.linux.addresses import has_listener, split_address
 from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power
 from chaosctl.services.linux.programs import python_command
-from chaosctl.services.linux.tcp_table import has_listener
 from chaosctl.services.servers.queries import QueryRequest
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, Refused
 from chaosctl.support.errors import NOT_READY, SERVICE_EXIT_PREFIX
@@ -114,9 +113,9 @@ def _restore_power(data_folder: Path, timeout_s: float) -> None:
 def _wait_for_free_ports(instructions: Instructions) -> None:
     """Wait until the killed programs of the previous start have released their ports."""
     # The kernel may need a moment to free the memory of a large process, and closes its ports after that.
-    ports = [split_address(address).port for address in instructions.node.listening.values()]
+    addresses = [split_address(address) for address in instructions.node.listening.values()]
     deadline = time.monotonic() + instructions.start_timeout
-    while has_listener(ports) and time.monotonic() < deadline:
+    while any(map(has_listener, addresses)) and time.monotonic() < deadline:
         time.sleep(POLL_S)
 
 

@@ -31,7 +31,7 @@ from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.containers.container import join_sockets
 from chaosctl.services.linux.process_tree import descendants, open_files
-from chaosctl.services.linux.tcp_table import has_tcp_socket
+from chaosctl.services.linux.tcp_table import connections_of
 from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery, SqliteQuery
 from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System
 
@@ -135,7 +135,7 @@ class Program(System):
     def _has_worker_started(self) -> bool:
         self._first_asked_s = self._first_asked_s or time.monotonic()
         container = self.node.container
-        has_socket = container.has_tcp_socket() if container else has_tcp_socket(descendants(os.getpid()))
+        has_socket = container.has_tcp_socket() if container else any(connections_of(descendants(os.getpid())))
         return has_socket or time.monotonic() - self._first_asked_s > MAX_SILENT_START_S
 
     def _shows_readiness(self, response: Response) -> bool:
@@ -224,7 +224,7 @@ class Program(System):
         """Return the program's folders, the paths in its settings, and the files that it has open."""
         words = fill_command(self.options.start, self._values, self.node, self.options.member)
         named = [f"/{path}" for word in (*words, *self.environment.values()) for path in ABSOLUTE_PATH.findall(word)]
-        opened = [file for pid in descendants(os.getpid()) for file in open_files(pid) if os.path.isfile(file)]
+        opened = [file for file, _mode in open_files(descendants(os.getpid()))]
         return set(map(os.path.realpath, [self.node.folder, self.working_folder or self.node.folder, *named, *opened]))
 
     def tunnel(self, path: str) -> None:

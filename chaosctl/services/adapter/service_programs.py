@@ -10,7 +10,6 @@ The adapter's last line on stderr gives the reason. Its prefix tells the runner 
     REFUSAL_PREFIX         the service is not to blame, so the run ends without a verdict
 """
 
-import ctypes
 import os
 import signal
 import subprocess
@@ -23,13 +22,10 @@ from typing import NoReturn
 
 from chaosctl.node.host import SETTINGS_VARIABLE
 from chaosctl.services.containers.container import AttachedContainer
-from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.linux.process_tree import adopt_orphans, descendants
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
-
-PR_SET_CHILD_SUBREAPER = 36
-"""The prctl(2) option that keeps the service's daemonized children in our process tree, where faults find them."""
 
 Process = subprocess.Popen[bytes]
 
@@ -40,7 +36,7 @@ class ServicePrograms:
     """The running programs of a node. Create it before the `System`, which may start processes too."""
 
     def __init__(self) -> None:
-        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        adopt_orphans()  # So that faults find them.
         self._processes: list[Process] = []
         self._is_terminating = False
         self._container: AttachedContainer | None = None

@@ -5,6 +5,7 @@ of the operation's latency. The pool is also cheaper, because it needs no Future
 """
 
 import os
+import sys
 import threading
 import time
 import traceback
@@ -102,6 +103,8 @@ class PinningUnderLoad:
 
 def _pin_all_threads() -> None:
     """Bind the threads to one CPU. Later threads inherit that. The service has already started, and keeps all CPUs."""
+    if sys.platform != "linux":
+        return
     cpus = sorted(os.sched_getaffinity(0))
     cpu = cpus[os.getpid() % len(cpus)]  # This spreads the adapters of several nodes over the CPUs.
     for thread in threading.enumerate():

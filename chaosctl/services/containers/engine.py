@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -26,6 +27,8 @@ MAX_LOG_LINES = 12
 
 def connect_to_engine() -> Engine:
     """Return a client of the engine. Raises MissingRequirement, which says what to install, start or permit."""
+    if sys.platform != "linux":
+        raise MissingRequirement("A Compose project needs Linux. Run chaosctl and Docker in a Linux virtual machine.")
     try:
         import docker  # noqa: PLC0415 - an optional dependency.
     except ImportError:

@@ -5,16 +5,12 @@ A port stays reserved for a whole run, so that a crashed node finds it free when
 
 import random
 import socket
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-CANDIDATE_PORTS = range(10_000, 65_000)
-
-EPHEMERAL_RANGE_FILE = Path("/proc/sys/net/ipv4/ip_local_port_range")
-"""Has the range of *ephemeral* ports, which Linux gives to outgoing connections.
-
-We avoid that range. Otherwise any connection on this machine could take a node's port while the node is down.
-"""
+CANDIDATE_PORTS = range(10_001, 65_000, 2)
+"""Every second one: see `PortReservations`."""
 
 MIN_CANDIDATES = 1000
 """If no more ports than this lie outside the ephemeral range, we accept that risk and use all candidates."""
@@ -33,15 +29,38 @@ def split_address(address: str) -> Address:
     return Address(host, int(port))
 
 
+def ephemeral_ports() -> range:
+    """Return the ports that the system gives to outgoing connections, which could take that of a crashed node."""
+    with suppress(OSError):
+        first, last = map(int, Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split())
+        return range(first, last + 1)
+    return range(32_768, 65_536)  # This covers the defaults of macOS and Linux.
+
+
+def has_listener(address: Address) -> bool:
+    with socket.socket() as probe:
+        probe.settimeout(1)
+        return probe.connect_ex(address) == 0
+
+
+def is_reserved(port: int) -> bool:
+    """Return whether a run on this machine has reserved a port."""
+    with suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as probe:
+        probe.bind(_lock_address(port))
+        return False
+    return port in CANDIDATE_PORTS
+
+
 class PortReservations:
     """Port reservations that other runs on this machine respect. They end with this process at the latest.
 
-    A reservation is a Unix socket that is named after the port: only one process can bind that name.
+    A reservation is a UDP socket at the port below. Only one process can bind that, it leaves no file, and the program
+    can still use its own port for UDP too.
     """
 
     def __init__(self) -> None:
-        first_ephemeral, last_ephemeral = map(int, EPHEMERAL_RANGE_FILE.read_text().split())
-        self._candidates = [port for port in CANDIDATE_PORTS if not first_ephemeral <= port <= last_ephemeral]
+        ephemeral = ephemeral_ports()
+        self._candidates = [port for port in CANDIDATE_PORTS if port not in ephemeral]
         if len(self._candidates) <= MIN_CANDIDATES:
             self._candidates = list(CANDIDATE_PORTS)
         # Not from the run's seed: runs that start together would all try the same ports first.
@@ -52,9 +71,9 @@ class PortReservations:
         """Return a port that is neither in use nor reserved. Raises OSError if none is left."""
         while self._candidates:
             port = self._candidates.pop()
-            lock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+            lock = socket.socket(type=socket.SOCK_DGRAM)
             try:
-                lock.bind(f"\0chaosctl-port-{port}")  # Linux's abstract namespace: no file is left.
+                lock.bind(_lock_address(port))
                 # No other run has reserved the port. Now test that no other program uses it.
                 with socket.socket() as probe:
                     probe.bind(("", port))
@@ -70,3 +89,7 @@ class PortReservations:
         for lock in self._locks:
             lock.close()
         self._locks.clear()
+
+
+def _lock_address(port: int) -> Address:
+    return Address("127.0.0.1", port - 1)

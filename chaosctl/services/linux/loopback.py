@@ -13,6 +13,7 @@ import os
 import socket
 import struct
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 
@@ -70,6 +71,9 @@ class Loopback:
 @contextmanager
 def private_loopback() -> Iterator[Loopback]:
     """Yield a private network, or the machine's own if namespaces are not permitted."""
+    if sys.platform != "linux":
+        yield Loopback()
+        return
     runner_end, child_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with child_end:
         # In a session of its own, because a terminal's Ctrl-C is for the runner.

@@ -154,6 +154,8 @@ def why_namespaces_are_forbidden() -> str | None:
 
     The test runs `main` in a child process, because it leaves the machine's network for good.
     """
+    if sys.platform != "linux":
+        return "only Linux has network namespaces."
     result = subprocess.run(python_command(__name__), capture_output=True, text=True, check=False)
     if result.returncode == 0:
         return None

@@ -1,21 +1,26 @@
 """Identifies the node that opened a TCP connection, by finding the process that owns the socket.
 
 The source address does not help, because all nodes connect from 127.0.0.1. So the kernel is asked for the inode of the
-socket, and the nodes' processes are searched for a link "socket:[inode]" in /proc/pid/fd.
+socket, and the nodes' processes are searched for a link "socket:[inode]" in /proc/pid/fd. On macOS, psutil lists the
+connections of each process. On Linux, that would be far slower, and would not see into a private network.
 
 The TCP proxy needs this to apply the right faults: a partition between n1 and n2 must not stop a connection from n3.
 """
 
+import os
 import socket
 import struct
+import sys
 from collections.abc import Iterator, Set
+from contextlib import suppress
 
 from chaosctl.services.linux import netlink
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import RootPids
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
-from chaosctl.services.linux.process_tree import descendants, open_files, parent_of
+from chaosctl.services.linux.process_tree import descendants, parent_of
+from chaosctl.services.linux.tcp_table import connections_of, is_established
 
 MAX_RECENT_PIDS = 100
 """Few processes open most connections, so those that did recently are searched first."""
@@ -32,17 +37,22 @@ class SocketOwners:
 
     def __init__(self, root_pids: RootPids, loopback: Loopback) -> None:
         self._root_pids = root_pids
-        self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
+        self._kernel: socket.socket | None = None
+        if sys.platform == "linux":
+            self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
         self._recent_pids: list[int] = []
 
     def close(self) -> None:
-        self._kernel.close()
+        if self._kernel:
+            self._kernel.close()
 
     def node_of(self, client: Address, server: Address) -> str | None:
         """Return the node that owns the client's socket, or None if another program does.
 
         Blocks for milliseconds. Raises LookupError if the socket is already closed.
         """
+        if self._kernel is None:
+            return self._node_by_ports(client.port, server.port)
         inode = _client_inode(self._kernel, client, server)
         node = self.nodes_by_inode({inode}).get(inode)
         if node is None:
@@ -62,7 +72,7 @@ class SocketOwners:
         if not inodes_by_link:
             return nodes
         for pid in self._candidate_pids():
-            for link in open_files(pid):
+            for link in _descriptor_links(pid):
                 if link not in inodes_by_link:
                     continue
                 inode = inodes_by_link.pop(link)
@@ -71,6 +81,16 @@ class SocketOwners:
                 if not inodes_by_link:
                     return nodes
         return nodes
+
+    def _node_by_ports(self, client_port: int, own_port: int) -> str | None:
+        for pid in self._candidate_pids():
+            if any((each.local_port, each.remote_port) == (client_port, own_port) for each in connections_of([pid])):
+                self._remember(pid)
+                nodes_of_orphan = (node for node, root in self._root_pids().items() if pid in descendants(root))
+                return self._node_of_process(pid) or next(nodes_of_orphan, None)
+        if is_established(own_port, client_port):
+            return None
+        raise LookupError(f"the connection from port {client_port} is closed")
 
     def _remember(self, pid: int) -> None:
         """Move a process to the front of those that are searched first."""
@@ -89,6 +109,14 @@ class SocketOwners:
         while pid > 1 and pid not in nodes_by_root:
             pid = parent_of(pid)
         return nodes_by_root.get(pid)
+
+
+def _descriptor_links(pid: int) -> Iterator[str]:
+    """Yield what a process has open, the highest descriptors first: they are usually the newest."""
+    with suppress(OSError):  # It has ended, or belongs to another user.
+        for descriptor in reversed(os.listdir(f"/proc/{pid}/fd")):
+            with suppress(OSError):
+                yield os.readlink(f"/proc/{pid}/fd/{descriptor}")
 
 
 def _client_inode(kernel: socket.socket, client: Address, server: Address) -> int:

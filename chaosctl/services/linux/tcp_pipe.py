@@ -19,9 +19,11 @@ import math
 import os
 import socket
 import struct
+import sys
 import termios
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
@@ -32,7 +34,7 @@ from chaosctl.faults.network.labelled import Hold, LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery
 from chaosctl.services.linux.carrier import LabelledConnection, Run
-from chaosctl.services.linux.tcp_table import ESTABLISHED
+from chaosctl.services.linux.tcp_table import ESTABLISHED, is_established
 from chaosctl.support.units import NS_PER_S
 
 MAX_SEGMENT_BYTES = 64 * 1024
@@ -435,6 +437,9 @@ MAX_FLUSH_S = 1.0
 
 FLUSH_POLL_S = 0.005
 
+SO_NWRITE = 0x1024
+"""The socket option of macOS for the number of bytes in the send buffer."""
+
 
 @dataclass(eq=False)
 class Endpoint:
@@ -509,20 +514,29 @@ class Endpoint:
     async def flush(self) -> None:
         """Wait until all that was sent is acknowledged. A reset discards the rest."""
         with trio.move_on_after(MAX_FLUSH_S):
-            while not self.stopped_receiving.is_set() and self._has_unacknowledged_data():  # noqa: ASYNC110 - Linux has no event for it.
+            while not self.stopped_receiving.is_set() and self._has_unacknowledged_data():  # noqa: ASYNC110 - there is no event for it.
                 await trio.sleep(FLUSH_POLL_S)
 
     def reset(self) -> None:
         """Close with a linger time of 0, which sends a reset. See socket(7)."""
         if self.stream.socket.fileno() >= 0:
-            self.stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            with suppress(OSError):  # macOS refuses options once the other side has sent a reset.
+                self.stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             self.stream.socket.close()
 
     def is_open(self) -> bool:
+        if sys.platform != "linux":
+            with suppress(OSError):  # After a reset, there is no peer.
+                return is_established(self.stream.socket.getsockname()[1], self.stream.socket.getpeername()[1])
+            return False
         (state,) = self.stream.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)  # The first byte of struct tcp_info.
         return state == ESTABLISHED
 
     def _has_unacknowledged_data(self) -> bool:
+        if sys.platform != "linux":
+            with suppress(OSError):
+                return self.stream.getsockopt(socket.SOL_SOCKET, SO_NWRITE) > 0
+            return False
         zero = struct.pack("i", 0)
         return fcntl.ioctl(self.stream.socket, termios.TIOCOUTQ, zero) != zero
 

@@ -1,4 +1,7 @@
-"""Finds out who listens or is connected, from the kernel's table of TCP sockets: /proc/net/tcp. See proc_net(5).
+"""Finds out who listens or is connected.
+
+`connections_of` works on every system. But psutil sees neither keep-alive nor into other network namespaces, so the
+rest reads Linux's table of TCP sockets, /proc/net/tcp. See proc_net(5).
 
 A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
 
@@ -6,13 +9,15 @@ A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
      0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 4711 ...
 """
 
+import os
 import struct
-from collections.abc import Collection, Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
+from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.services.linux.process_tree import open_files
+import psutil
 
 # States of a socket, from linux/tcp_states.h.
 ESTABLISHED = 1
@@ -22,6 +27,32 @@ ALL_STATES = range(256)
 KEEP_ALIVE_TIMER = "02"
 
 HEX_DIGITS_PER_WORD = 8
+
+
+class Connection(NamedTuple):
+    """A TCP socket that a process has open. A listener has no remote host, and the remote port 0."""
+
+    local_port: int
+    remote_host: str
+    remote_port: int
+    status: str
+    """Such as `psutil.CONN_LISTEN`."""
+
+
+def connections_of(pids: Iterable[int]) -> Iterator[Connection]:
+    """Yield the TCP sockets of these processes in the caller's network. On Linux, each process takes milliseconds."""
+    for pid in pids:  # One by one, because macOS gives the whole list only to root.
+        with suppress(psutil.Error, OSError):  # It has ended, or belongs to another user.
+            for each in psutil.Process(pid).net_connections("tcp"):
+                if each.laddr:
+                    host, port = each.raddr or ("", 0)
+                    yield Connection(each.laddr.port, host.removeprefix("::ffff:"), port, each.status)
+
+
+def is_established(own_port: int, remote_port: int) -> bool:
+    """Return whether this process has a connection between these ports that neither side has closed."""
+    wanted = (own_port, remote_port, psutil.CONN_ESTABLISHED)
+    return any((each.local_port, each.remote_port, each.status) == wanted for each in connections_of([os.getpid()]))
 
 
 class TcpSocket(NamedTuple):
@@ -69,18 +100,6 @@ def parse_tcp_table(table: bytes, states: Container[int] = ALL_STATES) -> Iterat
             has_keep_alive=timer.startswith(KEEP_ALIVE_TIMER),
             inode=int(inode),
         )
-
-
-def has_listener(ports: Collection[int]) -> bool:
-    """Return whether anything listens at one of these ports, in the network namespace of the caller."""
-    listeners = parse_tcp_table(read_tcp_table(), states={LISTEN})
-    return any(listener.local_port in ports for listener in listeners)
-
-
-def has_tcp_socket(pids: Iterable[int]) -> bool:
-    """Return whether one of these processes listens or is connected, in the network namespace of the caller."""
-    socket_links = {f"socket:[{socket.inode}]" for socket in parse_tcp_table(read_tcp_table())}
-    return any(not socket_links.isdisjoint(open_files(pid)) for pid in pids)
 
 
 def _decode_host(digits: str) -> IPv4Address | IPv6Address:
