@@ -128,14 +128,37 @@ def every_third(rows: Iterable[Any]) -> list[Any]:
     ]
 
 
-def is_as_expected(verdict: VerdictDocument, violates: Iterable[str] = ()) -> bool:
-    """Return whether a run ended as its file expects, in everything that needs no fast machine.
+_disturbances: list[str] = []
 
-    A disturbed run may leave thresholds undecided, and may only suspect that something is overdue. But the checks in
-    `violates` must still find the bug of a broken system, and a correct one must pass some check and fail none.
+
+def skip_at_end(disturbance: str) -> bool:
+    """Return whether a run was disturbed. If so, its test cannot pass: it is skipped, unless the rest of it fails."""
+    if disturbance:
+        _disturbances.append(disturbance)
+    return bool(disturbance)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item):
+    try:
+        yield
+        if _disturbances:
+            pytest.skip(f"{item.name} is undecided. {' '.join(dict.fromkeys(_disturbances))}")
+    finally:
+        _disturbances.clear()
+
+
+def is_as_expected(verdict: VerdictDocument, violates: Iterable[str] = ()) -> bool:
+    """Return whether a run ended as its file expects. If only a busy machine prevented that, see `skip_at_end`."""
+    return verdict.as_expected or (_could_delays_explain(verdict, violates) and skip_at_end(verdict.disturbance))
+
+
+def _could_delays_explain(verdict: VerdictDocument, violates: Iterable[str]) -> bool:
+    """A disturbed run may leave thresholds undecided, and may only suspect that something is overdue.
+
+    But the checks in `violates` must still find the bug of a broken system, and a correct one must pass some check and
+    fail none.
     """
-    if verdict.as_expected or not verdict.disturbance:
-        return verdict.as_expected
     if any(threshold.result == "fail" for threshold in verdict.thresholds):
         return False
     if verdict.expected == "fail":

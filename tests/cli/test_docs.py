@@ -24,7 +24,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.columns import list_columns
 from chaosctl.support.errors import ExitCode
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
-from tests.conftest import IS_FULL
+from tests.conftest import IS_FULL, skip_at_end
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
@@ -217,7 +217,7 @@ def test_commands_exit_as_documented(page, checkout):
         only_validates = arguments[0] == "validate" or "--print" in arguments
         expected = 0 if only_validates else command.exit_code
         is_undecided = result.exit_code == ExitCode.UNKNOWN and "The machine was busy" in result.output
-        if result.exit_code != expected and not is_undecided:
+        if result.exit_code != expected and not (is_undecided and skip_at_end(f"The machine was busy: {command.text}")):
             failures.append(f"{command.text}: {result.exit_code}, not {command.exit_code}\n{result.output}")
     assert failures == []
 

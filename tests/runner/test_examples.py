@@ -9,9 +9,8 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
-from tests.conftest import IS_FULL, is_as_expected
+from tests.conftest import IS_FULL, ends_as, is_as_expected
 from tests.runner.whole_program import Program
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -57,7 +56,7 @@ def test_challenge_commands_fail_only_the_broken_programs(workload, program, tmp
         options[-1] += ",kill"  # Its bug shows only after a restart.
     verdict = Program(tmp_path).verdict_of("test", "-w", workload, "--bin", str(program), *options)
     expected = "fail" if is_broken else "pass"
-    assert is_as_expected(replace(verdict, expected=expected, as_expected=verdict.verdict == expected)), verdict.why
+    assert ends_as(verdict, expected), verdict.why
 
 
 def test_each_challenge_has_a_right_and_a_wrong_program_in_two_languages():

@@ -19,7 +19,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import MissingRequirement, RunError
 from chaosctl.support.units import NS_PER_S
-from tests.conftest import IS_FULL
+from tests.conftest import IS_FULL, skip_at_end
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -92,7 +92,9 @@ def test_two_primaries_fail_the_checks(run_example, name, may_fail):
     failed = {check_name for check_name, check in verdict.checks.items() if check.result == "fail"}
     assert failed <= may_fail
     # A busy machine may keep the second primary from taking over in time. The run must then not pass.
-    assert bool(failed) == bool(may_fail) or (verdict.disturbance and verdict.verdict == "unknown"), verdict.why
+    if may_fail and not failed:
+        assert verdict.verdict == "unknown", verdict.why
+        assert skip_at_end(verdict.disturbance), verdict.why
 
 
 @pytest.mark.thorough

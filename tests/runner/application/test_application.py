@@ -17,7 +17,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, RunError
-from tests.conftest import ends_as, fails_given_time
+from tests.conftest import ends_as, fails_given_time, skip_at_end
 
 pytestmark = pytest.mark.processes
 
@@ -498,7 +498,8 @@ def test_an_example_is_as_expected(run, name, expected):
         pytest.importorskip("celery")
     result = run(EXAMPLES / f"{name}.toml", servers=["postgresql", "redis"])
     verdict = result.verdict
-    assert verdict.checks["effects"].result == expected or verdict.checks["effects"].is_suspected, verdict.why
+    effects = verdict.checks["effects"]
+    assert effects.result == expected or (effects.is_suspected and skip_at_end(verdict.disturbance)), verdict.why
     assert ends_as(verdict, expected), verdict.why
 
 

@@ -8,7 +8,7 @@ import pytest
 from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput, ExitCode, MissingRequirement
-from tests.conftest import fails_given_time, text_of
+from tests.conftest import fails_given_time, skip_at_end, text_of
 from tests.services.backends.conftest import need
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
@@ -39,9 +39,10 @@ def test_a_dead_letter_does_not_count_as_lost(on_processes):
 
     run = on_processes("message-transaction/order-unpaid", overrides=overrides)
 
-    assert run.as_expected or run.finished.verdict.why_cites_disturbance, run.why  # A threshold is unknown then.
+    verdict = run.finished.verdict
+    assert run.as_expected or (verdict.why_cites_disturbance and skip_at_end(verdict.disturbance)), run.why
     assert run.events("dead_lettered")
-    assert run.finished.verdict.checks["acknowledged-messages"].result == "unknown"
+    assert verdict.checks["acknowledged-messages"].result == "unknown"
 
 
 @pytest.mark.usefixtures("nothing_installed")

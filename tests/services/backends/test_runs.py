@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.support.errors import ExitCode, MissingRequirement
-from tests.conftest import EXPERIMENTS
+from tests.conftest import EXPERIMENTS, skip_at_end
 from tests.services.backends.conftest import need
 from tests.waiting import wait_until
 
@@ -26,12 +26,13 @@ ORDINARY_UID = 1000
 def test_database_errors_abort_with_participant_error(name, on_processes):
     need("postgresql")
     run = on_processes(f"two-phase-commit/{name}")
-    assert run.as_expected or run.finished.verdict.why_cites_disturbance, run.why  # A threshold is unknown then.
+    verdict = run.finished.verdict
+    assert run.as_expected or (verdict.why_cites_disturbance and skip_at_end(verdict.disturbance)), run.why
 
     rows_by_cause = [row for row in run.finished.metrics["abort-rate"].values if row.phase == "all" and row.extra]
     rate_by_cause = {row.type: row.value for row in rows_by_cause}
     # A busy machine may not get enough transactions prepared at once.
-    assert rate_by_cause["participant-error"] > 0 or run.finished.verdict.disturbance
+    assert rate_by_cause["participant-error"] > 0 or skip_at_end(verdict.disturbance)
     assert sum(rate_by_cause.values()) == pytest.approx(run.metric("abort-rate"))
 
 
