@@ -9,9 +9,8 @@ SEEDS := 2000
 AT_ONCE := 5
 # The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
 PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --no-loadscope-reorder --timeout 300
-# Simulations use every core, so the tests in real time run after them, with a worker for each lane (tests/conftest.py).
 # The planted applications and the examples start `python3`, which must have the drivers.
-CONFORMANCE := PATH="$(CURDIR)/$(BIN):$$PATH" CHAOSCTL_CONFORMANCE=1 $(BIN)/pytest --dist loadgroup --timeout 900
+CONFORMANCE := PATH="$(CURDIR)/$(BIN):$$PATH" CHAOSCTL_CONFORMANCE=1 $(BIN)/pytest --dist loadgroup --durations 40
 REAL_TIME_AT_ONCE := 6
 # CI overrides this to include the `thorough` tests.
 TESTS := not thorough and not conformance
@@ -36,9 +35,16 @@ lint: $(VENV)/.developer  ## ruff and mypy.
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 
-conformance: $(VENV)/.developer  ## The long tests: more seeds, every experiment on processes, every command in the docs.
-	$(CONFORMANCE) -n auto -m '(conformance or scaled) and not processes'; simulated=$$?; \
-		$(CONFORMANCE) -n $(REAL_TIME_AT_ONCE) -m '(conformance or scaled) and processes' && exit $$simulated
+conformance: $(VENV)/.developer  ## The long tests: more seeds, experiments on processes, every command in the docs.
+	@$(MAKE) --no-print-directory --keep-going --jobs 2 conformance-real-time conformance-simulated
+
+.PHONY: conformance-real-time conformance-simulated
+conformance-real-time: $(VENV)/.developer
+	$(CONFORMANCE) -n $(REAL_TIME_AT_ONCE) --timeout 900 -m '(conformance or scaled) and processes'
+
+# Tests in real time mostly wait. Simulations get only the CPU that those leave, so one of them may take long.
+conformance-simulated: $(VENV)/.developer
+	nice -n 19 env $(CONFORMANCE) -n auto --timeout 3600 -m '(conformance or scaled) and not processes'
 
 databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: half an hour.
 	$(BIN)/python -m tests.services.backends.databases

@@ -2,13 +2,15 @@
 
 import gc
 import os
+import random
 import re
 import signal
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import chdir
 from dataclasses import dataclass, replace
-from itertools import count
+from datetime import UTC, datetime
+from itertools import count, groupby
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +43,11 @@ SHIPPED_PATTERNS = tuple(name for name, place in PATTERNS.items() if place.start
 IS_FULL = bool(os.environ.get("CHAOSCTL_CONFORMANCE"))
 """True under `make conformance`. Otherwise the tests marked `scaled` run a shorter version."""
 
+ROTATION_DAYS = 14
+
+ROTATION = os.environ.setdefault("CHAOSCTL_ROTATION", str(datetime.now(UTC).toordinal() % ROTATION_DAYS))
+"""Which part of tests/experiments runs on processes: a number, or "all". Workers inherit it, even across midnight."""
+
 HANG_TIMEOUT_S = 240
 """Seconds after which a process counts as hung. On a busy machine, starting alone can take a minute."""
 
@@ -60,20 +67,15 @@ verdict = "pass"
 """A minimal experiment that passes."""
 
 
-GROUPS = dict.fromkeys(("cli", "search", "compare", "explore", "pool", "shrink"), "commands") | dict.fromkeys(
-    ("backends", "services", "adapter", "http", "linux", "servers", "application", "trials"), "servers"
-)
-"""The xdist group for the process tests of each folder, under `make conformance`."""
-
-LANES = {"processes": 3, "servers": 3}
-"""How many tests of such a group run at once, if more than one."""
+def pytest_report_header() -> list[str]:
+    return [f"sample of experiments on processes: CHAOSCTL_ROTATION={ROTATION}"] if IS_FULL else []
 
 
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in a hook of its own.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Divide the tests into groups, each of which xdist gives to one worker."""
+    """Set the order of the tests, and the groups that xdist gives to one worker."""
     if IS_FULL:
-        _group_in_lanes(items)
+        _spread_evenly(items)
     else:
         _group_by_file(items)
 
@@ -91,16 +93,17 @@ def _group_by_file(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: [not item.get_closest_marker(name) for name in ("processes", "thorough")])
 
 
-def _group_in_lanes(items: list[pytest.Item]) -> None:
-    """Spread the long tests of a file over several workers, but limit how many disturb each other's timing.
+def _spread_evenly(items: list[pytest.Item]) -> None:
+    """Spread the tests of each function over the whole run, so that those that need much CPU seldom meet.
 
-    CLI tests ignore timing and server tests mostly wait, so each kind has its own group.
+    A free worker takes the next test. Patterns on processes come last: starting servers would disturb their short
+    timeouts, and they are brief, so all workers end together.
     """
-    for number, item in enumerate(items):
-        if item.get_closest_marker("processes") and not item.get_closest_marker("xdist_group"):
-            group = GROUPS.get(item.path.parent.name, "processes")
-            lane = number % LANES.get(group, 1)
-            item.add_marker(pytest.mark.xdist_group(f"{group}-{lane}"))
+    places = {}
+    for function, group in groupby(items, key=lambda item: item.nodeid.partition("[")[0]):
+        tests, offset = list(group), random.Random(function).random()
+        places |= {test: (number + offset) / len(tests) for number, test in enumerate(tests)}
+    items.sort(key=lambda item: ("on_processes" in getattr(item, "fixturenames", ()), places[item]))
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -149,7 +149,7 @@ def test_outputs_are_up_to_date(output):
 @pytest.mark.parametrize("table", TABLES, ids=lambda table: table.command)
 def test_tables_match_their_commands(table):
     """`make conformance` compares the values too, which takes minutes."""
-    if IS_FULL:
+    if IS_FULL and table.page.name != "results.zh.md":  # Another test compares that with the English page.
         assert list(table.written) == table.today(), HOW_TO_UPDATE
     options = _options_of_compare(write_tables.arguments(table.command)[1:])
     columns = list_columns(options["experiments"], [], options["vary"] or [])

@@ -1,15 +1,17 @@
 """Every experiment ends as its file expects, in both runtimes.
 
-CI runs a sample in each runtime, and `make conformance` all. In CI, the golden transcripts, the mutants and
-tests/search/test_soak.py cover each pattern.
+CI runs a sample in each runtime. There, the golden transcripts, the mutants and tests/search/test_soak.py cover each
+pattern. `make conformance` simulates all, and runs those of `due_on_processes` on processes.
 """
 
 import tomllib
+import zlib
+from functools import cache
 
 import pytest
 
 from chaosctl.experiment import library
-from tests.conftest import EXPERIMENTS, IS_FULL, text_of
+from tests.conftest import EXPERIMENTS, IS_FULL, ROTATION, ROTATION_DAYS, text_of
 from tests.services.backends.conftest import need
 
 SAMPLE = [
@@ -28,10 +30,31 @@ SLOWDOWN = 4
 IN_CI = [name for name in library.experiment_names() if library.is_starting_point(name)][::3]
 
 
+@cache
 def runtimes_of(name: str) -> list[str]:
     """Return the runtimes that an experiment's file allows."""
     expect = tomllib.loads(text_of(name)).get("expect", {})
     return expect.get("runtimes", ["processes", "simulation"])
+
+
+def due_on_processes(rotation: str) -> list[str]:
+    """Return the built-in experiments, those that cannot be simulated, and the others whose turn it is."""
+    built_in = set(library.experiment_names())
+
+    def is_due(name: str) -> bool:
+        if rotation == "all" or name in built_in or "simulation" not in runtimes_of(name):
+            return True
+        # By its name, so that a new experiment takes no other's turn.
+        return zlib.crc32(name.encode()) % ROTATION_DAYS == int(rotation) % ROTATION_DAYS
+
+    return [name for name in EXPERIMENTS if "processes" in runtimes_of(name) and is_due(name)]
+
+
+@pytest.mark.thorough
+def test_every_experiment_gets_its_turn_on_processes():
+    days = [set(due_on_processes(str(day))) for day in range(ROTATION_DAYS)]
+    assert set.union(*days) == {name for name in EXPERIMENTS if "processes" in runtimes_of(name)}
+    assert set.intersection(*days) >= {"raft-election/leader-crash", "two-phase-commit/mixed-server-crash"}
 
 
 def _marks(name: str) -> pytest.MarkDecorator:
@@ -49,10 +72,8 @@ def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
 @pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.processes
-@pytest.mark.parametrize("name", EXPERIMENTS if IS_FULL else SAMPLE)
+@pytest.mark.parametrize("name", due_on_processes(ROTATION) if IS_FULL else SAMPLE)
 def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
-    if "processes" not in runtimes_of(name):
-        pytest.skip("the experiment runs only in simulation")
     servers = [kind for kind in ("postgresql", "mariadb", "redis") if f'"{kind}"' in text_of(name)]
     need(*servers)
     run = on_processes(name, slowdown=None if servers else SLOWDOWN)  # A real server cannot run slower.

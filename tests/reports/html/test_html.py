@@ -148,6 +148,7 @@ def test_dark_mode_is_not_printed(open_page, store):
 
 
 @pytest.mark.conformance
+@pytest.mark.processes
 def test_large_run_stays_small_and_opens_quickly(open_page):
     recording = Recording(make_run_info())
     for number in range(100_000):

@@ -163,13 +163,7 @@ def test_diagram_follows_one_of_many_transactions(simulated):
     assert lines[-1].endswith(" aborts")
 
 
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=[] if name == "bully/leader-crash" else pytest.mark.conformance) for name in BUILT_IN],
-)
-def test_every_arrow_is_in_the_log_and_the_diagram_fits(simulated, name):
-    run = simulated(name)
-    diagram = diagram_of(run)
+def assert_arrows_are_in_the_log_and_fit(run, diagram):
     rows = Files(run.folder).rows("messages.jsonl.gz")
     arrived = {row["id"] for row in rows if row["status"] == "delivered"}
     links = {(row["process"], row["dest"], row["type"], row["id"] in arrived) for row in rows if "dest" in row}
@@ -313,8 +307,10 @@ CAUSAL_SAMPLE = ("paxos/duel", "ring/leader-crash", "bully/slow-leader", "raft-e
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[] if name in CAUSAL_SAMPLE else pytest.mark.conformance) for name in BUILT_IN]
 )
-def test_no_cause_is_folded_while_its_effect_is_drawn(simulated, name):
-    diagram = diagram_of(simulated(name))
+def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(simulated, name):
+    run = simulated(name)
+    diagram = diagram_of(run)
+    assert_arrows_are_in_the_log_and_fit(run, diagram)
     for limit in (12, 20, ROWS):
         received = set()
         for step, *_ in diagram.rows(limit):

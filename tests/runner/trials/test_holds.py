@@ -52,10 +52,15 @@ def run_trial(application, fault, exit_code, *settings):
 
 
 @pytest.mark.parametrize("bug", DAMAGE)
-def test_a_mistake_of_tcc_is_found_and_its_fix_passes(bug):
+def test_a_mistake_of_tcc_is_found(bug):
     copy_example("tcc")
     fault = LATE_CONFIRM if bug == "double-confirm" else LATE_TRY
     assert DAMAGE[bug] in run_trial(bug, fault, ExitCode.REGRESSED)
+
+
+@pytest.mark.parametrize("fault", [LATE_TRY, LATE_CONFIRM], ids=["try", "confirm"])
+def test_the_fix_of_tcc_passes_a_late_call(fault):
+    copy_example("tcc")
     run_trial("fixed", fault, ExitCode.PASSED)
 
 

@@ -12,7 +12,7 @@ from chaosctl.runner.run import run_on_processes
 from chaosctl.search.application.plan import default_plan
 from tests.runner.trials.test_scenarios import require
 
-pytestmark = pytest.mark.conformance
+pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "xa"
 

@@ -11,7 +11,7 @@ import pytest
 from chaosctl.services.linux.users import current_user
 from chaosctl.services.traffic.decoder import Decoder
 
-pytestmark = pytest.mark.conformance
+pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 
 
 def relay(listener, server, frames):

@@ -40,6 +40,7 @@ def test_a_setting_that_cannot_work_needs_no_server_to_say_so(tmp_path, setting,
 
 
 @pytest.mark.conformance
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("kind", "right", "wrong"),
     [

@@ -8,7 +8,7 @@ from chaosctl.services.servers.mariadb import LENIENT_UTF8
 from chaosctl.services.servers.tables import MariaDbScanner, PostgreSqlScanner, TableReader, TablesReading
 from tests.services.backends.conftest import server  # noqa: F401 - a fixture.
 
-pytestmark = pytest.mark.conformance
+pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 
 POSTGRESQL_VALUES = r"""
     'infinity'::timestamptz, '-infinity'::timestamp, '10000-01-01'::date, '0044-03-15 BC'::date, '24:00'::time,
