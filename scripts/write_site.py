@@ -23,7 +23,7 @@ LINK = re.compile(r"(?<=\]\()[^):#\s]+(?=[#)])")
 SOURCE_LANGUAGES = {".py": "python", ".toml": "toml", ".json": "json", ".yaml": "yaml", ".js": "js", ".sql": "sql"}
 
 GALLERY = {
-    "Leader and workers": "leader-workers/leader-crash",
+    "Leader and workers": "leader-workers/none",
     "Hot standby": "leader-workers/hot-automatic",
     "Cold standby": "leader-workers/cold-automatic",
     "Election": "raft-election/leader-crash",

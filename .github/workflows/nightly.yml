@@ -1,24 +1,37 @@
-# The tests that are too long for each commit: more seeds, every experiment on processes, every command in the docs.
+# The tests that are too long for each commit: more seeds, experiments on processes, the docs' commands, users' machines.
 name: nightly
 on:
   schedule:
     - cron: "0 1 * * *"
   workflow_dispatch:
+permissions:
+  contents: read
 jobs:
   conformance:
     runs-on: ubuntu-latest
     timeout-minutes: 350
     container:
       image: debian:12
-      options: --privileged  # Some faults need network namespaces and small disks.
+      options: --init --privileged  # Some faults need network namespaces and small disks.
     env:
       CHAOSCTL_BROWSER: required
       CHAOSCTL_SERVERS: required
     steps:
-      - run: apt-get update && apt-get install --yes git make nodejs procps python3-venv
+      - run: apt-get update && apt-get install --yes curl git make nodejs procps python3-venv
       - uses: actions/checkout@v4
       - run: make browser servers
       - run: make conformance
+  environments:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    container:
+      image: debian:12
+      options: --init --privileged  # Each environment drops the privileges that its users lack.
+    steps:
+      - run: apt-get update && apt-get install --yes curl git make nodejs procps python3-venv
+      - uses: actions/checkout@v4
+      - run: make servers
+      - run: make environments WITH_TESTS=1
   versions:
     runs-on: ubuntu-latest
     timeout-minutes: 45

@@ -1,4 +1,4 @@
-# Lint and the quick tests. Tests that need a browser, a server or Docker are skipped where that is missing.
+# Lint, the tests and the site. Tests that need a browser, a server or Docker are skipped where that is missing.
 name: test
 on:
   pull_request:
@@ -7,11 +7,38 @@ on:
 permissions:
   contents: read
 jobs:
-  test:
+  linux:
     runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: debian:12
+      options: --init --privileged  # Some faults need network namespaces and small disks.
+    env:
+      CHAOSCTL_BROWSER: required
+      CHAOSCTL_SERVERS: required
+    steps:
+      - run: apt-get update && apt-get install --yes curl git make nodejs procps python3-venv
+      - uses: actions/checkout@v4
+      - run: make browser servers
+      - run: make lint test TESTS="not conformance"  # With the `thorough` tests.
+  macos:
+    runs-on: macos-latest
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
+        with: { python-version: "3.12" }
+      - run: brew install postgresql@17 redis
+      - run: make demo
+      - run: make test
+      - run: . .venv/bin/activate && chaosctl explore examples/tickets/locked.toml
+  site:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
         with: { python-version: "3.11" }
-      - run: make lint test
+      - run: make site
+      - uses: actions/upload-artifact@v4
+        with: { name: site, path: build/site/ }
