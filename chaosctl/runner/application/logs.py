@@ -72,7 +72,9 @@ async def quoting_logs(possible_causes: Callable[[], list[str]]) -> AsyncIterato
     """Surround a run, while its nodes still live. Its error also gets the `possible_causes`."""
     try:
         yield
-    except* RunError as errors:
+    except (RunError, ExceptionGroup) as errors:  # Before Python 3.11.4, `except*` wraps what it raises in a group.
+        if isinstance(errors, ExceptionGroup) and errors.split(RunError)[1]:
+            raise
         error: BaseException = errors
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]

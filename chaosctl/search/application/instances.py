@@ -8,6 +8,7 @@ import asyncio
 import io
 import os
 import queue
+import shutil
 import subprocess
 import tarfile
 import threading
@@ -207,11 +208,26 @@ def unpack(ended: Ended, results: Path, name: str) -> Ended:
         with tarfile.open(fileobj=io.BytesIO(ended.archive)) as tar:
             seed = int(Path(ended.folder).name.partition("Z-")[2].partition("-")[0])
             folder = create_run_folder(results, name, seed, time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
-            tar.extractall(folder, [each for each in tar if each.isfile() or each.isdir()], filter="data")
+            _extract(tar, folder)
     except (tarfile.TarError, EOFError, ValueError, OSError) as error:
         raise RunError(f"a worker has returned a damaged run: {error}") from error
     failure = ended.failure and replace(ended.failure, error=ended.failure.error.replace(ended.folder, str(folder)))
     return Ended(failure, ended.is_killed, str(folder))
+
+
+def _extract(tar: tarfile.TarFile, folder: Path) -> None:
+    """Write only folders and plain files, and none outside. Debian 12's Python lacks the filters of `extractall`."""
+    for member in tar:
+        path = (folder / member.name).resolve()
+        if not path.is_relative_to(folder.resolve()):
+            raise ValueError(f"{member.name} is outside its folder")
+        if member.isdir():
+            path.mkdir(parents=True, exist_ok=True)
+        elif member.isfile() and (content := tar.extractfile(member)):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.touch(member.mode & 0o755 | 0o600)
+            with path.open("wb") as file:
+                shutil.copyfileobj(content, file)
 
 
 class _RemoteInstance:
