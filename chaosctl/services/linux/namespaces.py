@@ -15,12 +15,13 @@ import os
 import socket
 import subprocess
 import sys
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.services.linux import devices
+from chaosctl.services.linux.capabilities import Capability, root_lacks
 from chaosctl.services.linux.devices import IFF_NOARP, IFF_UP
 from chaosctl.services.linux.libc import call_libc
 from chaosctl.services.linux.programs import python_command
@@ -122,12 +123,40 @@ def _unshare_network() -> None:
 
 def _enter_new_user_namespace() -> None:
     """Enter a new user namespace, which grants all capabilities under the same user id."""
-    uid = os.geteuid()
-    gid = os.getegid()
-    call_libc("unshare", CLONE_NEWUSER)
-    Path("/proc/self/setgroups").write_text("deny")  # Linux requires this before an ordinary user maps a group.
-    Path("/proc/self/uid_map").write_text(f"{uid} {uid} 1")
-    Path("/proc/self/gid_map").write_text(f"{gid} {gid} 1")
+    own_ids = {"uid_map": os.geteuid(), "gid_map": os.getegid()}
+    with _mapping_all_accounts():
+        call_libc("unshare", CLONE_NEWUSER)
+    if not Path("/proc/self/gid_map").read_text():
+        Path("/proc/self/setgroups").write_text("deny")  # Linux requires this before an ordinary user maps a group.
+    for name, own_id in own_ids.items():
+        if not (file := Path("/proc/self", name)).read_text():
+            file.write_text(f"{own_id} {own_id} 1")
+
+
+@contextmanager
+def _mapping_all_accounts() -> Iterator[None]:
+    """Try to give all accounts to the user namespace that the block enters, because root runs servers under them.
+
+    Only root may do that, and only from outside. So a child stays there.
+    """
+    read_fd, write_fd = os.pipe()
+    parent = os.getpid()
+    if (child := os.fork()) == 0:
+        try:
+            os.close(write_fd)
+            os.read(read_fd, 1)  # Returns when the block has ended.
+            for name in ("uid_map", "gid_map"):
+                ranges = map(str.split, Path("/proc/self", name).read_text().splitlines())
+                lines = [f"{first} {first} {count}" for first, _outside, count in ranges]
+                Path(f"/proc/{parent}", name).write_text("\n".join(lines))
+        finally:
+            os._exit(0)
+    try:
+        yield
+    finally:
+        os.close(read_fd)
+        os.close(write_fd)
+        os.waitpid(child, 0)
 
 
 # Testing whether this machine permits namespaces.
@@ -172,13 +201,15 @@ def main() -> None:
 
 def _explain_refusal(error: OSError) -> str:
     """Return the likely cause of the error, with a remedy if one is known."""
-    for sysctl in RESTRICTING_SYSCTLS:
-        file = Path("/proc/sys", *sysctl.name.split("."))
-        with suppress(OSError):  # Not every kernel has every setting.
-            if file.read_text().strip() == sysctl.forbidding_value:
-                remedy = f"sudo sysctl -w {sysctl.name}={sysctl.permitting_value}"
-                return f"this machine does not permit network namespaces. Run: {remedy}"
-    if Path("/.dockerenv").exists() or Path("/run/.containerenv").exists():
+    if root_lacks(Capability.SYS_ADMIN):  # Docker then filters unshare(2), so neither a sysctl nor sudo would help.
         return "this container does not permit network namespaces. Start it with: --cap-add SYS_ADMIN"
-    advice = "" if os.geteuid() == 0 else " Run chaosctl with sudo."
+    settings = []
+    for sysctl in RESTRICTING_SYSCTLS:
+        with suppress(OSError):  # Not every kernel has every setting.
+            if Path("/proc/sys", *sysctl.name.split(".")).read_text().strip() == sysctl.forbidding_value:
+                settings.append(f"{sysctl.name}={sysctl.permitting_value}")
+    if settings:
+        return f"this machine does not permit network namespaces. Run: sudo sysctl -w {' '.join(settings)}"
+    # sudo has a PATH of its own, without chaosctl and the user's programs.
+    advice = "" if os.geteuid() == 0 else ' Put this before the command: sudo env "PATH=$PATH"'
     return f"this machine does not permit network namespaces ({error.strerror}).{advice}"

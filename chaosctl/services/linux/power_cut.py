@@ -127,7 +127,8 @@ def _create_ext4_disk(folder: Path) -> None:
         folder.joinpath("lost+found").rmdir()  # Some servers refuse a folder that is not empty.
     except OSError as error:
         raise MissingRequirement(
-            f"a power cut needs a disk for each node, which root cannot mount here: {error}"
+            f"a power cut needs a disk for each node, which root cannot mount here: {error}\n"
+            "Start a container with: --privileged"
         ) from error
 
 

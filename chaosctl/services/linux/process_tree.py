@@ -18,6 +18,7 @@ from pathlib import Path
 
 import psutil
 
+from chaosctl.services.linux.capabilities import access_to_process
 from chaosctl.services.linux.libc import call_libc
 
 # Options of prctl(2).
@@ -133,7 +134,9 @@ def open_files(pids: Iterable[int]) -> Iterator[tuple[str, str | None]]:
     """Yield the path and the mode, such as "r", of each regular file that is open. macOS does not tell the mode."""
     for pid in pids:
         with suppress(psutil.Error, OSError):  # It has ended, or belongs to another user.
-            yield from ((file.path, getattr(file, "mode", None)) for file in psutil.Process(pid).open_files())
+            with access_to_process(pid):
+                files = psutil.Process(pid).open_files()
+            yield from ((file.path, getattr(file, "mode", None)) for file in files)
 
 
 def _stop_tree(root: int) -> None:

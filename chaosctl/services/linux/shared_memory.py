@@ -4,13 +4,9 @@ A restarted server cleans up after its predecessor, so only the last server in e
 That server has left its lock file, postmaster.pid, from which we learn which segments were its own.
 """
 
+import subprocess
 from contextlib import suppress
 from pathlib import Path
-
-from chaosctl.services.linux.libc import call_libc
-
-IPC_RMID = 0
-"""The command of shmctl(2) that removes a segment."""
 
 LOCK_FILE_PATTERNS = ("postmaster.pid", "*/postmaster.pid", "*/*/postmaster.pid")
 
@@ -37,8 +33,9 @@ def _remove_segments(lock_file: Path) -> None:
     # The lock file names only the main segment, so we find the others by the pid of their creator. But Linux may have
     # given that pid to another program since. We trust it only if it also created the main segment.
     if segment_ids.intersection(recorded_ids):
-        for segment_id in segment_ids:
-            call_libc("shmctl", int(segment_id), IPC_RMID, None)
+        options = [word for segment_id in segment_ids for word in ("-m", segment_id.decode())]
+        # In a container, not even root may remove the segments of another user.
+        subprocess.run(["ipcrm", *options], user=lock_file.stat().st_uid, capture_output=True, check=False)
 
 
 def _segments_created_by(pid: bytes) -> set[bytes]:

@@ -37,7 +37,7 @@ def enter_mount_namespace() -> str:
         call_libc("unshare", CLONE_NEWNS)
         call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
     except OSError as error:
-        return f"chaosctl cannot mount a disk for a server: {error}"
+        return f"chaosctl cannot mount a disk for a server ({error.strerror}). Start a container with: --privileged"
     return ""
 
 

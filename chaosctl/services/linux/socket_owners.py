@@ -16,6 +16,7 @@ from contextlib import suppress
 
 from chaosctl.services.linux import netlink
 from chaosctl.services.linux.addresses import Address
+from chaosctl.services.linux.capabilities import access_to_process
 from chaosctl.services.linux.carrier import RootPids
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
@@ -116,7 +117,16 @@ def _descriptor_links(pid: int) -> Iterator[str]:
     with suppress(OSError):  # It has ended, or belongs to another user.
         for descriptor in reversed(os.listdir(f"/proc/{pid}/fd")):
             with suppress(OSError):
-                yield os.readlink(f"/proc/{pid}/fd/{descriptor}")
+                yield _read_link(pid, descriptor)
+
+
+def _read_link(pid: int, descriptor: str) -> str:
+    path = f"/proc/{pid}/fd/{descriptor}"
+    try:
+        return os.readlink(path)
+    except PermissionError:
+        with access_to_process(pid):
+            return os.readlink(path)
 
 
 def _client_inode(kernel: socket.socket, client: Address, server: Address) -> int:

@@ -19,6 +19,8 @@ from typing import NamedTuple
 
 import psutil
 
+from chaosctl.services.linux.capabilities import access_to_process
+
 # States of a socket, from linux/tcp_states.h.
 ESTABLISHED = 1
 LISTEN = 10
@@ -43,7 +45,9 @@ def connections_of(pids: Iterable[int]) -> Iterator[Connection]:
     """Yield the TCP sockets of these processes in the caller's network. On Linux, each process takes milliseconds."""
     for pid in pids:  # One by one, because macOS gives the whole list only to root.
         with suppress(psutil.Error, OSError):  # It has ended, or belongs to another user.
-            for each in psutil.Process(pid).net_connections("tcp"):
+            with access_to_process(pid):
+                sockets = psutil.Process(pid).net_connections("tcp")
+            for each in sockets:
                 if each.laddr:
                     host, port = each.raddr or ("", 0)
                     yield Connection(each.laddr.port, host.removeprefix("::ffff:"), port, each.status)

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from chaosctl.services.linux.capabilities import Capability, root_lacks
 from chaosctl.support.errors import RunError
 
 if TYPE_CHECKING:
@@ -18,11 +19,8 @@ if TYPE_CHECKING:
 
 MAX_OUTPUT_CHARS = 500
 
-READ_ANY_FILE = "+dac_read_search"
-"""The one capability of root that a server keeps: it may read any file and enter any directory.
-
-The run's folder may be below a directory such as /root. Without this, the server could not reach its own data there.
-"""
+NEEDED_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID", "SETPCAP")
+"""What root needs to start and end a server under another account. Docker grants them by default."""
 
 
 def initialize_data_folder(folder: Path, user: str, command: Sequence[str], statements: str = "") -> None:
@@ -45,12 +43,17 @@ def create_server_folder(folder: Path, user: str) -> None:
 
 
 def run_as(user: str) -> list[str]:
-    """Return a command prefix that switches to `user`. It is empty unless we are root."""
+    """Return a command prefix that switches to `user`. It is empty unless we are root.
+
+    The server keeps one capability, because its data, or Python, may be below a private folder such as /root. That is
+    the one to read any file. A container withholds it, and offers only the one to read and write any file.
+    """
     account = _account_for(user)
     if account is None:
         return []
     identity = [f"--reuid={account.pw_uid}", f"--regid={account.pw_gid}", "--clear-groups"]
-    capabilities = [f"--inh-caps={READ_ANY_FILE}", f"--ambient-caps={READ_ANY_FILE}"]
+    kept = "dac_override" if root_lacks(Capability.DAC_READ_SEARCH) else "dac_read_search"
+    capabilities = [f"--inh-caps=+{kept}", f"--ambient-caps=+{kept}"]
     # Without this bit, access(2) ignores the capability. Galera would then not find its saved state after a crash.
     return ["setpriv", *identity, *capabilities, "--securebits=+no_setuid_fixup"]
 
@@ -78,6 +81,8 @@ def _account_for(user: str) -> "struct_passwd | None":
 
     if os.geteuid() != 0:
         return None
+    if options := [f"--cap-add {name}" for name in NEEDED_CAPABILITIES if root_lacks(Capability[name])]:
+        raise RunError(f"root cannot run a server as {user} in this container. Start it with: {' '.join(options)}")
     try:
         return pwd.getpwnam(user)
     except KeyError:

@@ -5,12 +5,14 @@ import subprocess
 
 import pytest
 
+from chaosctl.services.linux.capabilities import Capability, root_lacks
 from chaosctl.services.linux.users import current_user, run_as
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch accounts")]
 
 
 @pytest.mark.parametrize(("question", "is_granted"), [("-readable", True), ("-writable", False)])
+@pytest.mark.skipif(root_lacks(Capability.DAC_READ_SEARCH), reason="root lacks DAC_READ_SEARCH")
 def test_a_server_may_read_below_a_private_folder_but_not_write(tmp_path, question, is_granted):
     """`find -readable` and `-writable` ask with access(2), as Galera does."""
     tmp_path.chmod(0o700)
