@@ -34,6 +34,7 @@ lint: $(VENV)/.developer  ## ruff and mypy.
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 
 conformance: $(VENV)/.developer  ## The long tests: more seeds, experiments on processes, every command in the docs.
 	@$(MAKE) --no-print-directory --keep-going --jobs 2 conformance-real-time conformance-simulated

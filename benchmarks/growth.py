@@ -14,6 +14,7 @@ import gc
 import multiprocessing
 import os
 import resource
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -93,6 +94,8 @@ def _hour_of_raft() -> Row:
 
 def _on_each_cpu(job: Callable[[str, int], tuple[Cost, Cost]], patterns: Sequence[str]) -> Iterator[tuple[Cost, Cost]]:
     """Yield `job(pattern, cpu)` for each pattern. As many jobs run at once as there are CPUs, each with its own."""
+    if sys.platform != "linux":
+        raise NotImplementedError
     free_cpus: SimpleQueue[int] = SimpleQueue()
     for cpu in sorted(os.sched_getaffinity(0))[:MAX_CPUS]:
         free_cpus.put(cpu)
@@ -123,6 +126,8 @@ def _fresh_processes(count: int) -> ProcessPoolExecutor:
 
 def _mean_cost(pattern: str, cpu: int, duration_s: float, runs: int) -> Cost:
     """Bind this process to a CPU, and return the cost of a run, with the mean CPU time of several."""
+    if sys.platform != "linux":
+        raise NotImplementedError
     os.sched_setaffinity(0, {cpu})
     _run(pattern, WARM_UP_S)  # The first run imports the pattern, its checks and the metrics.
     costs = []

@@ -9,7 +9,7 @@ this module to repeat a run more slowly or for longer.
 """
 
 from collections.abc import Awaitable, Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -49,6 +49,7 @@ def run_on_processes(
     plan.experiment.code.activate()
     require_real_processes()
     plan.subject.check_machine()
+    _allow_open_files()
     folder = RunFolder.create(plan, results_folder, "processes", slowdown)
     recorder = Recorder.to_folder(folder.path)
     status = RunStatus()
@@ -88,6 +89,15 @@ async def conduct(conductor: Conductor, watch: Watcher | None = None) -> None:
             await conductor.send_final_reads()
             await conductor.wait_for_writes()  # Last, because a write could hide lost data from the final reads.
         nursery.cancel_scope.cancel()
+
+
+def _allow_open_files() -> None:
+    """Raise the limit of open files for us and the nodes, if that is permitted. macOS starts with 256."""
+    import resource  # noqa: PLC0415 - simulations load this module, also on Windows.
+
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with suppress(ValueError, OSError):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 1024), hard))  # As on Linux, and all that `select` takes.
 
 
 def _conclude(

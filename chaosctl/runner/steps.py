@@ -29,6 +29,7 @@ from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.portability import why_not_on_this_system
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recording.clock import POLL_NS, RunClock
 from chaosctl.runner.recording.journal import Journal
@@ -88,6 +89,9 @@ class Steps(msgspec.Struct):
             if index == 0:
                 await self.clock.sleep(CALM_NS if is_default_plan and experiment.has_own_requests else 0)
                 await self._warm_up()
+            if why_not := why_not_on_this_system(fault.kind):
+                self._record_not_tried(name, why_not)
+                continue
             has_recovered = await self._run_step(step, crashes.get(index + 1))
             if not has_recovered:
                 for later_name in names[index + (2 if index + 1 in crashes else 1) :]:

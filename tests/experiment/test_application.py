@@ -160,7 +160,7 @@ def test_packets_exclude_what_needs_streams(override, message):
 
 def test_a_missing_server_names_its_package(monkeypatch):
     monkeypatch.setattr("chaosctl.services.servers.system.find_program", lambda _name: "")
-    with pytest.raises(BadInput, match="apt-get install postgresql"):
+    with pytest.raises(BadInput, match=r"(apt-get|brew) install postgresql"):
         load_plan(SHOP, seed=1, overrides=[], simulate=False)
 
 

@@ -8,7 +8,6 @@ PostgreSQL keep its data locked for a moment. If a server never comes back, the 
 its unfinished work (see `verdict/liveness.py`).
 """
 
-import secrets
 from collections.abc import Collection, Mapping
 from functools import partial
 from pathlib import Path
@@ -23,7 +22,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Backend, BrokerSync, server_of
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import Launch, Runtime
-from chaosctl.services.backends.launch import BackendServer
+from chaosctl.services.backends.launch import BackendServer, database_address
 from chaosctl.services.linux import small_disk
 from chaosctl.services.linux.users import copy_with_owners
 from chaosctl.services.servers.redis import DURABILITY_PROMISES
@@ -72,8 +71,7 @@ def create_backends(
     for node, kind in databases.items():
         name = server_of(node)
         data = root / name / "data"
-        # An abstract Unix socket. The colon makes it look like a Windows path, so psycopg tries no DNS lookup.
-        address = f"@:chaosctl-{secrets.token_hex(6)}-{name}"
+        address = database_address(kind, data)
         database = BackendServer(kind, data, address)
         states.append(
             BackendState(

@@ -26,6 +26,7 @@ from chaosctl.node.host import Settings
 from chaosctl.services.linux import small_disk
 from chaosctl.services.linux.power_cut import remove_disk
 from chaosctl.services.linux.shared_memory import remove_shared_memory
+from chaosctl.services.linux.short_paths import remove_short_path
 
 SUPERVISOR_PROGRAM = (
     "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runner.runtimes._supervising import main; main()"
@@ -89,6 +90,7 @@ def remove_data(run: Path, nodes: Collection[str]) -> None:
     folders += [run / "nodes" / node / "data" for node in nodes]
     for folder in folders:
         remove_shared_memory(folder)
+        remove_short_path(folder)
         if folder.is_mount():
             with suppress(PermissionError):  # The disks of other users end with the process that serves them.
                 small_disk.unmount(folder)

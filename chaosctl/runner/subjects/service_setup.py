@@ -9,6 +9,7 @@ The file also chooses the deployment:
 """
 
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -107,7 +108,9 @@ def _mount_disks(experiment: Experiment, data_folders: list[Path]) -> Iterator[s
         return
 
     with ExitStack() as stack:
-        why_not = enter_mount_namespace() if os.geteuid() == 0 else ""
+        why_not = "" if sys.platform == "linux" else "a power cut needs Linux"
+        if not why_not and os.geteuid() == 0:
+            why_not = enter_mount_namespace()
         if not why_not:
             try:
                 stack.enter_context(mount_power_cut_disks(data_folders))

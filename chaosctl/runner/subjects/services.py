@@ -15,6 +15,7 @@ from chaosctl.experiment.services.connections import packet_settings, transport_
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.portability import why_not_on_this_system
 from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.subjects.deployment import Deploy
 from chaosctl.runner.subjects.subject import Subject
@@ -23,7 +24,7 @@ from chaosctl.runner.workloads.workload import Workload
 from chaosctl.services.containers.engine import connect_to_engine
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import LEADER_EVENTS, System, load_system
-from chaosctl.support.errors import BadInput
+from chaosctl.support.errors import BadInput, MissingRequirement
 from chaosctl.support.text import shell_argument
 
 
@@ -75,6 +76,11 @@ class ServicesSubject(Subject):
         return [TimeLimit(self.system_class.failure_timeout_s, "")]
 
     def check_machine(self) -> None:
+        experiment = self.experiment
+        reasons = [(fault.kind, why) for fault in experiment.faults if (why := why_not_on_this_system(fault.kind))]
+        has_other_steps = experiment.stepwise and not experiment.trials and len(reasons) < len(experiment.faults)
+        if reasons and not has_other_steps:
+            raise MissingRequirement("The fault {} cannot run here: {}.".format(*reasons[0]))
         if self.experiment.system.compose:
             connect_to_engine().close()
 
@@ -86,15 +92,15 @@ class ServicesSubject(Subject):
             )
         return "system.service: your own service cannot be simulated. Use `chaosctl run` without --simulate."
 
-    # How it runs. That needs Linux, unlike validating a file or checking a recorded run.
+    # How it runs. That needs Unix, unlike validating a file or checking a recorded run.
 
     def node_program(self) -> NodeProgram:
-        from chaosctl.runner.subjects.service_setup import adapter_program  # noqa: PLC0415 - needs Linux.
+        from chaosctl.runner.subjects.service_setup import adapter_program  # noqa: PLC0415 - needs Unix.
 
         return adapter_program()
 
     def install(self, run_folder: Path, seed: int) -> AbstractContextManager[Deploy]:
-        from chaosctl.runner.subjects.service_setup import install_services  # noqa: PLC0415 - needs Linux.
+        from chaosctl.runner.subjects.service_setup import install_services  # noqa: PLC0415 - needs Unix.
 
         return install_services(self.experiment, self.system_class, run_folder, seed)
 
@@ -132,7 +138,7 @@ def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
 
 
 def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
-    """Raise BadInput if the run needs Linux's network namespaces, and this machine forbids them.
+    """Raise BadInput if the run needs Unix's network namespaces, and this machine forbids them.
 
     The transport "packets" gives each node a network of its own, so it cannot work without them. The transport
     "streams" uses a TCP proxy, and needs them only to hide real servers from other users. There we warn and go on.
@@ -149,5 +155,6 @@ def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
         # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
         network_keys = [(*system.path_of(name), "network") for name, table in system.services.items() if table.network]
         setting = next(chain(packet_settings(experiment), network_keys))
-        raise BadInput(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
+        error = BadInput if sys.platform == "linux" else MissingRequirement
+        raise error(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
     sys.stderr.write(f"Other users of this machine can connect to {system.subject} during the run: {reason}\n")

@@ -29,6 +29,7 @@ from chaosctl.analysis.history.trials import KnownRequest, WarmUp, route_of
 from chaosctl.analysis.trials.causes import Suspect, group_by_cause, open_suspect
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import join_names
+from chaosctl.runner.portability import why_not_on_this_system
 from chaosctl.search.application.capacity import Capacity
 from chaosctl.search.application.instance import Done, Failed, Finish, Job, Learn, Report, Started, Try, Up, Waiting
 from chaosctl.search.application.instances import Cluster, Ended, Instance, LocalInstance, unpack
@@ -460,8 +461,10 @@ class Searcher:
         further = thorough_additions(warm_up, requests, plan, options.max_occurrences)
         if further and not options.is_thorough:
             notes.append(f"--thorough adds {len(further)} trials: each kind of fault at every message.")
-        self.record.notes = notes
-        self._adopt(plan + further if options.is_thorough else plan)
+        plan += further if options.is_thorough else []
+        reasons = {trial.fault["kind"]: why_not_on_this_system(trial.fault["kind"]) for trial in plan}
+        self.record.notes = notes + [f"The fault {kind}: {why}." for kind, why in reasons.items() if why]
+        self._adopt([trial for trial in plan if not reasons[trial.fault["kind"]]])
 
     def _adopt(self, plan: list[PlannedTrial]) -> None:
         """A resumed search keeps its plan, and adds only the commits and races that its first warm-up did not see."""

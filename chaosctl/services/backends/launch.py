@@ -1,5 +1,7 @@
 """The servers in which patterns store their data. Each listens only on a Unix socket, and admits only this user."""
 
+import secrets
+import sys
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -7,7 +9,17 @@ from typing import Any
 
 from chaosctl.services.backends.connection import ConnectionLost, Connector
 from chaosctl.services.backends.dialect import DIALECTS, load_dialect
+from chaosctl.services.linux.short_paths import short_path
 from chaosctl.services.servers.system import load_system
+
+
+def database_address(kind: str, folder: Path) -> str:
+    """Return where a database with this data folder shall listen."""
+    if sys.platform == "linux":
+        # An abstract socket, because not all threads see a small disk that is mounted on the folder. The colon makes it
+        # look like a Windows path, so psycopg tries no DNS lookup.
+        return f"@:chaosctl-{secrets.token_hex(8)}"
+    return str(short_path(folder) / ("" if kind == "postgresql" else "socket"))  # PostgreSQL names the file itself.
 
 
 @dataclass(frozen=True)

@@ -100,8 +100,8 @@ class MariaDbDialect:
     @_translate_errors()
     def connect(self) -> Session:
         connection = pymysql.connect(
-            # The address names an abstract socket, which has no file. Python writes its leading "@" as a null byte.
-            unix_socket="\0" + self._address.removeprefix("@"),
+            # Python writes the leading "@" of an abstract socket as a null byte.
+            unix_socket=re.sub("^@", "\0", self._address),
             user=current_user(),
             ssl_disabled=True,  # Each connection would first read the system's certificates: 80 ms.
             connect_timeout=5,

@@ -1,8 +1,8 @@
 """Blocking connections to the Redis of a pattern. streams.py keeps queues in it, and stream_store.py tables."""
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 from redis import Redis
@@ -11,6 +11,7 @@ from redis.exceptions import RedisError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from chaosctl.services.backends.connection import ConnectionLost
+from chaosctl.services.linux.short_paths import short_path
 from chaosctl.services.servers.redis import SOCKET_FILE
 
 SOCKET_TIMEOUT_S = 2.0
@@ -27,17 +28,12 @@ class RedisConnector:
         self._server_folder = server_folder
 
     def connect(self) -> Client:
-        """Connect through /proc/self/fd, because the real path may exceed the 107 bytes of a socket address."""
         with translate_errors():
-            folder_fd = os.open(self._server_folder, os.O_PATH)
-            try:
-                path = f"/proc/self/fd/{folder_fd}/{SOCKET_FILE}"
-                client = Redis(
-                    unix_socket_path=path, socket_timeout=SOCKET_TIMEOUT_S, single_connection_client=True, retry=None
-                )
-                client.ping()
-            finally:
-                os.close(folder_fd)
+            path = str(short_path(Path(self._server_folder)) / SOCKET_FILE)
+            client = Redis(
+                unix_socket_path=path, socket_timeout=SOCKET_TIMEOUT_S, single_connection_client=True, retry=None
+            )
+            client.ping()
         return client
 
     def fileno(self, client: Client) -> int:

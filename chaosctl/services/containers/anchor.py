@@ -75,6 +75,8 @@ def _ask(anchor: str, request: bytes) -> list[int]:
 
 def main() -> None:
     """Change the network, and then answer requests at the Unix socket that the argument names."""
+    if sys.platform != "linux":
+        raise NotImplementedError
     subnets = _subnets()
     _redirect(subnets)
     _route_to_loopback(b"")
@@ -224,6 +226,8 @@ def _route_to_loopback(address: bytes) -> None:
 
 
 def _send_to_kernel(protocol: int, messages: bytes, answer_count: int) -> None:
+    if sys.platform != "linux":
+        raise NotImplementedError
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as kernel:
         kernel.send(messages)
         for _ in range(answer_count):

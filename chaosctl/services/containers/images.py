@@ -13,6 +13,7 @@ import json
 import os
 import re
 import socket
+import sys
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -110,6 +111,8 @@ def _adopt_image(engine: Engine, owner: Owner, recipe: str) -> bool:
 
 def _command_start_time() -> float:
     """Return when the user's command began, on the clock of `time.time`. This process may be a worker of it."""
+    if sys.platform != "linux":
+        raise NotImplementedError
     status = Path("/proc", os.environ.get(COMMAND_PID_VARIABLE, "self"), "stat").read_bytes()
     since_boot_s = int(status.rpartition(b") ")[2].split()[START_TIME_FIELD]) / os.sysconf("SC_CLK_TCK")
     return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + since_boot_s

@@ -1,1 +1,1 @@
-"""The Linux mechanisms behind faults on real programs: TCP proxy, packet switch, process trees and disks."""
+"""The mechanisms behind faults on real programs. TCP proxy and process trees work on macOS too, the rest does not."""

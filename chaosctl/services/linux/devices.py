@@ -6,6 +6,7 @@ Every function works in the network namespace of the calling process, unless it 
 
 import socket
 import struct
+import sys
 
 from chaosctl.services.linux.netlink import NETLINK_ROUTE, NLM_F_CREATE, NLM_F_EXCL, encode_attribute, request_change
 
@@ -54,6 +55,8 @@ IFINFOMSG_BYTES = 16
 
 def open_control_socket() -> socket.socket:
     """Return a netlink socket that configures the devices of the current namespace, even after the caller leaves it."""
+    if sys.platform != "linux":
+        raise NotImplementedError
     return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_ROUTE)
 
 
@@ -94,6 +97,8 @@ def open_packet_socket(device: str) -> socket.socket:
 
     The header enables offloading: senders may skip checksums and pass 64 KiB in one packet.
     """
+    if sys.platform != "linux":
+        raise NotImplementedError
     sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     sock.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
     for option, root_option in ((socket.SO_RCVBUF, SO_RCVBUFFORCE), (socket.SO_SNDBUF, SO_SNDBUFFORCE)):

@@ -115,6 +115,8 @@ def _open_current_namespace() -> int:
 
 def _unshare_network() -> None:
     """Enter a new network namespace, and check that we have the required capabilities there."""
+    if sys.platform != "linux":
+        raise NotImplementedError
     call_libc("unshare", CLONE_NEWNET)
     devices.configure_device("lo", IFF_UP)
     # The switch will need packet sockets. This raises PermissionError if we may not open one.

@@ -15,6 +15,7 @@ import os
 import shutil
 import struct
 import subprocess
+import sys
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -161,6 +162,8 @@ def _run_or_raise(*command: str) -> None:
 
 def _is_shut_down(folder: Path) -> bool:
     """Return whether the disk has lost power: ext4 then answers every write with an I/O error."""
+    if sys.platform != "linux":
+        raise NotImplementedError
     try:
         os.close(os.open(folder, os.O_TMPFILE | os.O_RDWR))
     except OSError as error:

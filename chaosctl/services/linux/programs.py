@@ -6,8 +6,24 @@ import subprocess
 import sys
 from pathlib import Path
 
-SERVER_FOLDERS = ("usr/lib/postgresql/*/bin", "usr/share/zookeeper/bin", "usr/sbin", "usr/local/sbin")
-"""Where Debian keeps servers outside an ordinary user's PATH, as patterns below the root directory."""
+HOMEBREW_PREFIXES = ("opt/homebrew", "usr/local", "home/linuxbrew/.linuxbrew")
+HOMEBREW_FOLDERS = ("bin", "sbin", "opt/*@*/bin", "opt/erlang*/lib/erlang/bin", "opt/zookeeper/libexec/bin")
+"""Homebrew does not link a formula with a version, such as postgresql@17, into its `bin`."""
+
+SERVER_FOLDERS = (
+    *("usr/lib/postgresql/*/bin", "usr/share/zookeeper/bin", "usr/sbin"),
+    *(f"{prefix}/{folder}" for prefix in HOMEBREW_PREFIXES for folder in HOMEBREW_FOLDERS),
+)
+"""Where Debian and Homebrew keep servers outside the PATH, as patterns below the root directory."""
+
+HOMEBREW_FORMULAS = {
+    "etcd-server": "etcd",
+    "mariadb-server": "mariadb",
+    "postgresql": "postgresql@17",
+    "rabbitmq-server": "rabbitmq",
+    "redis-server": "redis",
+}
+"""By Debian's name of the package, where that differs."""
 
 VERSION_PATTERN = re.compile(r"\d+\.[\w.+-]+")
 VERSION_TIMEOUT_S = 10
@@ -19,6 +35,13 @@ def find_program(name: str) -> str:
     for pattern in SERVER_FOLDERS:
         folders += sorted(map(str, Path("/").glob(pattern)), key=parse_version, reverse=True)
     return shutil.which(name) or shutil.which(name, path=":".join(folders)) or ""
+
+
+def package_install_command(*packages: str) -> str:
+    """Return the command that installs these packages of Debian, or on macOS their like."""
+    if sys.platform == "darwin":
+        return "brew install " + " ".join(HOMEBREW_FORMULAS.get(package, package) for package in packages)
+    return "apt-get install " + " ".join(packages)
 
 
 def program_version(*command: str) -> str:

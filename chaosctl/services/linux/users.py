@@ -81,6 +81,8 @@ def _account_for(user: str) -> "struct_passwd | None":
 
     if os.geteuid() != 0:
         return None
+    if not shutil.which("setpriv"):
+        raise RunError("root needs `setpriv` of util-linux to start a server. Run chaosctl as an ordinary user.")
     if options := [f"--cap-add {name}" for name in NEEDED_CAPABILITIES if root_lacks(Capability[name])]:
         raise RunError(f"root cannot run a server as {user} in this container. Start it with: {' '.join(options)}")
     try:

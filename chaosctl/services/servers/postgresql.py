@@ -53,14 +53,18 @@ SETUP_STATEMENTS = (
     f"ALTER ROLE {READER} SET search_path = {APP_NAME}, public",
 )
 
-COMMON_SETTINGS = {
-    "shared_buffers": "16MB",
+LINUX_SETTINGS = {
     "recovery_init_sync_method": "syncfs",
     # A killed server leaves its shared memory behind. With these two settings, its first process creates all of it as
     # System V segments. Linux records their creator, so linux/shared_memory.py can find and remove them.
     "dynamic_shared_memory_type": "sysv",
     "min_dynamic_shared_memory": "8MB",
 }
+
+MACOS_SETTINGS = {"dynamic_shared_memory_type": "mmap"}
+"""macOS has only 4 MB of System V memory. These files go with the data directory."""
+
+COMMON_SETTINGS = {"shared_buffers": "16MB"} | (LINUX_SETTINGS if sys.platform == "linux" else MACOS_SETTINGS)
 """Settings of every PostgreSQL server that chaosctl starts."""
 
 SERVICE_SETTINGS = {
@@ -176,7 +180,7 @@ class PostgreSql(SqlSystem):
         # Every server gets the same list, of the nodes that can be primary. A primary is never its own standby, so its
         # synchronous commits wait for the other candidate.
         synchronous_standbys = self.node.names[:PRIMARY_CANDIDATES] if self.node.peers else []
-        # Beside an application, only a power cut needs fsync: Linux keeps the writes of a killed process. It is off
+        # Beside an application, only a power cut needs fsync: the writes of a killed process are kept. It is off
         # otherwise, because with it each restart syncs the whole file system.
         needs_fsync = self.node.is_tested or can_lose_power(Path(self.node.folder))
         return SERVICE_SETTINGS | {
@@ -294,6 +298,8 @@ def _initdb(data: Path) -> None:
 def _server_command(data: Path, settings: dict[str, str]) -> list[str]:
     """Return the command that starts a server with these settings."""
     command = [find_program("postgres"), "-D", str(data)]
+    if sys.platform == "darwin":  # Without a valid locale, macOS starts a thread, and PostgreSQL then gives up.
+        command = ["/usr/bin/env", "LC_ALL=C", *command]
     for name, value in (COMMON_SETTINGS | settings).items():
         command += ["-c", f"{name}={value}"]
     return command

@@ -30,7 +30,7 @@ from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.containers.container import Container
 from chaosctl.services.linux.addresses import Address, split_address
-from chaosctl.services.linux.programs import find_program, parse_version, program_version
+from chaosctl.services.linux.programs import find_program, package_install_command, parse_version, program_version
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.errors import BadInput, pip_install_command
 from chaosctl.support.masking import expand
@@ -258,7 +258,7 @@ class System:
         requirements = [requirement for module, requirement in cls.drivers.items() if not _can_import(module)]
         commands = []
         if packages and not only_drivers:
-            commands.append("apt-get install " + " ".join(dict.fromkeys(packages)))
+            commands.append(package_install_command(*dict.fromkeys(packages)))
         if requirements:
             commands.append(pip_install_command(*dict.fromkeys(requirements)))
         return " && ".join(commands) if commands else None

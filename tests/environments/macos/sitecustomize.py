@@ -27,7 +27,9 @@ MISSING_NAMES = {
     "psutil": "net_connections",  # It exists, but only for root.
     "sys": "",
 }
-MISSING_PROGRAMS = "setsid|timeout|nsenter|unshare|ip|ss|setpriv|prlimit|taskset|flock|mkfs.ext4|fusermount3?"
+MISSING_PROGRAMS = "setsid|timeout|nsenter|unshare|ip|ss|prlimit|taskset|flock|mkfs.ext4|fusermount3?"
+if os.geteuid() != 0:  # Only root needs it, to run a server as the ordinary user that a Mac would have.
+    MISSING_PROGRAMS += "|setpriv"
 MISSING_PATHS = re.compile(rf"/(proc|sys|dev/shm|dev/fuse|dev/full)(/.*)?|(/usr)?/s?bin/({MISSING_PROGRAMS})")
 MISSING_FUNCTIONS = ("prctl", "unshare", "setns", "umount2")
 

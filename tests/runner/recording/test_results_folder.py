@@ -46,6 +46,7 @@ def run_with_tmpfs(program):
     return run
 
 
+@pytest.mark.linux
 def test_a_read_only_results_folder_is_named_before_anything_starts(program, run_with_tmpfs):
     file = program.write(echo_experiment("correct"))
     result = run_with_tmpfs("ro", f"{CHAOSCTL} run {file}")
@@ -61,6 +62,7 @@ def test_a_file_in_the_place_of_the_results_folder_is_named(program):
     assert result.stderr == "results/correct cannot be written: Not a directory. Choose another folder.\n"
 
 
+@pytest.mark.linux
 def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, run_with_tmpfs):
     file = program.write(echo_experiment("correct", duration="60s"))
     result = run_with_tmpfs("size=192k", f"{CHAOSCTL} run {file}; echo exit $?; {CHAOSCTL} report")
@@ -71,6 +73,7 @@ def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, run_with_tmpfs
     assert result.returncode == 0
 
 
+@pytest.mark.linux
 def test_a_disk_filled_by_stderr_ends_the_run_cleanly(program, run_with_tmpfs):
     file = program.write(echo_experiment("flood-stderr", duration="60s"))
     result = run_with_tmpfs("size=192k", f"{CHAOSCTL} run {file}; echo exit $?")
@@ -79,6 +82,7 @@ def test_a_disk_filled_by_stderr_ends_the_run_cleanly(program, run_with_tmpfs):
     assert result.stdout == "exit 3\n"
 
 
+@pytest.mark.linux
 def test_a_full_stdout_is_a_run_error():
     with open("/dev/full", "w") as full:
         command = [sys.executable, "-m", "chaosctl", "list"]
@@ -87,6 +91,7 @@ def test_a_full_stdout_is_a_run_error():
     assert result.returncode == ExitCode.RUN_ERROR
 
 
+@pytest.mark.linux
 def test_a_search_into_a_read_only_folder_is_a_run_error(run_with_tmpfs):
     result = run_with_tmpfs("ro", f"{CHAOSCTL} shrink two-phase-commit/no-retry --results results")
     assert "Read-only file system" in result.stderr

@@ -5,7 +5,10 @@ A test sets the variable MARK to a random value, and all processes that it start
 
 import os
 import time
+from contextlib import suppress
 from pathlib import Path
+
+import psutil
 
 from tests.conftest import HANG_TIMEOUT_S
 
@@ -16,14 +19,12 @@ ACCESS_MODES = {os.O_RDONLY: "r", os.O_WRONLY: "w", os.O_RDWR: "rw"}
 
 def marked_processes(mark: str) -> list[str]:
     """Return "PID: command line" for each living process that carries the mark. Zombies have no environment."""
-    marked_entry = f"{MARK_VARIABLE}={mark}".encode()
     processes = []
-    for folder in Path("/proc").glob("[0-9]*"):
-        try:
-            if marked_entry in (folder / "environ").read_bytes().split(b"\0"):
-                processes.append(f"{folder.name}: " + (folder / "cmdline").read_text().replace("\0", " "))
-        except OSError:
-            continue
+    for pid in psutil.pids():
+        with suppress(psutil.Error, OSError):
+            process = psutil.Process(pid)
+            if process.environ().get(MARK_VARIABLE) == mark:
+                processes.append(f"{pid}: {' '.join(process.cmdline())}")
     return processes
 
 
@@ -37,17 +38,7 @@ def wait_for_leftovers(mark: str, timeout_s: float = HANG_TIMEOUT_S) -> list[str
 
 def children_of(parent: int) -> list[int]:
     """Return the ids of a process's children."""
-    children = []
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        try:
-            _, _, fields = path.read_text().rpartition(")")
-        except OSError:
-            continue
-        # The format is "PID (command) state PPID ...", and the command may contain parentheses.
-        _state, parent_pid, *_ = fields.split()
-        if int(parent_pid) == parent:
-            children.append(int(path.parent.name))
-    return children
+    return [child.pid for child in psutil.Process(parent).children()]
 
 
 def open_pipes_and_sockets(pid: int) -> dict[str, set[str]]:

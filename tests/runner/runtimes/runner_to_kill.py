@@ -1,6 +1,7 @@
 """A runner with nodes that are hard to clean up, for test_leftovers.py. Usage: `python runner_to_kill.py FOLDER`."""
 
 import json
+import shlex
 import sys
 from pathlib import Path
 
@@ -12,9 +13,10 @@ from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.runtimes.supervisor import Supervisor
 
 KILL_INTERVAL_S = 0.05
+DAEMON = shlex.join([sys.executable, "-Sc", "import os, time; os.setsid(); os.fork() or os.setsid(); time.sleep(1000)"])
 COMMANDS = {
     "n1": ("cat",),
-    "n2": ("sh", "-c", "sleep 1000 & setsid sleep 1000 & cat"),  # One child leaves the process group.
+    "n2": ("sh", "-c", f"sleep 1000 & {DAEMON} & cat"),  # One child leaves the process group.
     "n3": ("sh", "-c", "trap '' INT TERM HUP; sleep 1000 & cat; wait"),  # Ignores all signals that it can.
     "n4": ("yes",),  # Floods its pipe.
     "n5": None,  # A built-in pattern.

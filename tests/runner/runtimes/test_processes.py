@@ -15,6 +15,7 @@ import uuid
 from collections import defaultdict
 from pathlib import Path
 
+import psutil
 import pytest
 import trio
 
@@ -36,7 +37,6 @@ from tests.runner.runtimes.leftovers import (
 
 pytestmark = pytest.mark.processes
 
-STOPPED, SLEEPING = "T", "S"
 MIB = 1 << 20
 MANY_LINES = 5_000
 """Far more than one read of a pipe returns."""
@@ -100,12 +100,11 @@ class Cluster:
 
 def is_running(pid):
     """Return whether a process exists. `pid` is a line of output, as from `echo $!`."""
-    return Path("/proc", pid.decode()).exists()
+    return psutil.pid_exists(int(pid))
 
 
-def state_of(pid):
-    """Return the letter for the state of a process, as `ps` shows it."""
-    return Path("/proc", pid.decode(), "stat").read_text().rpartition(")")[2].split()[0]
+def is_stopped(pid):
+    return psutil.Process(int(pid)).status() == psutil.STATUS_STOPPED
 
 
 @pytest.fixture
@@ -138,7 +137,6 @@ def test_input_and_output_keep_their_order(run):
     run(scenario)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only /proc tells whether a process waits")
 def test_a_large_cluster_gets_input_only_after_all_nodes_have_started(run):
     slow_start = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo started; exec cat"
 
@@ -205,7 +203,8 @@ def test_children_are_killed_when_their_node_exits(run):
 
 def test_a_daemonized_child_neither_delays_the_exit_nor_survives_the_run(run):
     async def scenario(cluster):
-        cluster.start("n1", "sh", "-c", "setsid sleep 1000 & setsid sh -c 'setsid sleep 1000 & wait' & exit 5")
+        daemon = "subprocess.Popen([sys.executable, '-c', 'import time; time.sleep(1000)'], start_new_session=True)"
+        cluster.start("n1", sys.executable, "-c", f"import subprocess, sys; {daemon}; sys.exit(5)")
         await cluster.wait_until(lambda: cluster.exits.get(("n1", 0)) == 5)
 
     run(scenario)  # The fixture checks for leftover processes.
@@ -247,8 +246,8 @@ def test_a_paused_node_reads_its_bounded_inbox_after_resuming(run):
     run(scenario)
 
 
-@pytest.mark.parametrize(("pauses_only_children", "parent_state"), [(False, STOPPED), (True, SLEEPING)])
-def test_a_pause_stops_the_parent_of_a_server_unless_it_is_our_adapter(run, pauses_only_children, parent_state):
+@pytest.mark.parametrize("pauses_only_children", [False, True])
+def test_a_pause_stops_the_parent_of_a_server_unless_it_is_our_adapter(run, pauses_only_children):
     """PostgreSQL's first process accepts connections. If it went on, a paused server would serve new clients."""
 
     async def scenario(cluster):
@@ -261,7 +260,7 @@ def test_a_pause_stops_the_parent_of_a_server_unless_it_is_our_adapter(run, paus
         parent, child = cluster.lines["db"]
 
         cluster.runtime.pause("db")
-        await cluster.wait_until(lambda: (state_of(parent), state_of(child)) == (parent_state, STOPPED))
+        await cluster.wait_until(lambda: is_stopped(child) and is_stopped(parent) != pauses_only_children)
 
     run(scenario)
 
@@ -466,6 +465,7 @@ def test_a_built_in_node_answers_init_after_each_restart(run):
     run(scenario)
 
 
+@pytest.mark.linux
 def test_forked_nodes_share_no_descriptors(run):
     """An inherited descriptor would keep a pipe open, so its reader would never see EOF."""
 

@@ -90,6 +90,7 @@ def test_the_jobs_end_with_the_command(cluster, number):
     assert_nothing_stays()
 
 
+@pytest.mark.linux
 def test_a_worker_says_what_it_lacks_and_gets_no_secret(cluster, monkeypatch):
     def error_of(*arguments, **variables):
         process = chaosctl(*arguments, "--dask", cluster.scheduler_address, **variables)

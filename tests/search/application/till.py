@@ -8,6 +8,8 @@ import sys
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import psutil
+
 from chaosctl.analysis.history.files.exploration import read_search
 
 CHAOSCTL = [sys.executable, "-m", "chaosctl"]
@@ -89,12 +91,11 @@ def assert_each_trial_ran_once(result):
 def processes(word=""):
     """Return the other processes that work in this test's folder and have a word in their command, the oldest first."""
     found = []
-    for path in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):
-            if (path / "cwd").readlink().is_relative_to(Path.cwd()) and word.encode() in (
-                path / "cmdline"
-            ).read_bytes():
-                found.append((int((path / "stat").read_text().rpartition(") ")[2].split()[19]), int(path.name)))
+    for pid in psutil.pids():
+        with suppress(psutil.Error, OSError):
+            process = psutil.Process(pid)
+            if Path(process.cwd()).is_relative_to(Path.cwd()) and word in " ".join(process.cmdline()):
+                found.append((process.create_time(), pid))
     return [pid for _started, pid in sorted(found) if pid != os.getpid()]
 
 

@@ -10,6 +10,7 @@ from chaosctl.services.adapter import workers
 
 
 @pytest.mark.parametrize(("operations_per_s", "is_pinned"), [(500, False), (2000, True)])
+@pytest.mark.linux
 def test_threads_are_pinned_only_under_a_high_load(monkeypatch, operations_per_s, is_pinned):
     now_s = 0.0
     cpus_by_thread = {}

@@ -1,15 +1,16 @@
 """Real database servers, each started once per test session. Tests are skipped if a server is not installed."""
 
 import os
-import secrets
 import signal
 import subprocess
 
 import pytest
 
-from chaosctl.services.backends.launch import BackendServer
+from chaosctl.services.backends.launch import BackendServer, database_address
 from chaosctl.services.linux import programs
 from chaosctl.services.linux.process_tree import signal_tree
+from chaosctl.services.linux.shared_memory import remove_shared_memory
+from chaosctl.services.linux.short_paths import remove_short_path
 from chaosctl.services.servers.system import load_system
 from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
@@ -37,7 +38,7 @@ def server(request, tmp_path_factory):
     kind = request.param
     need(kind)
     folder = tmp_path_factory.mktemp(kind) / "data"
-    address = f"@:chaosctl-test-{secrets.token_hex(6)}"  # An abstract Unix socket, which needs no file.
+    address = database_address(kind, folder)
     database = BackendServer(kind, folder, address)
     command = database.command()
     process = subprocess.Popen(command, cwd=folder, stderr=subprocess.DEVNULL)
@@ -47,3 +48,5 @@ def server(request, tmp_path_factory):
     finally:
         signal_tree(process.pid, signal.SIGKILL)
         process.wait(HANG_TIMEOUT_S)
+        remove_shared_memory(folder)
+        remove_short_path(folder)

@@ -4,6 +4,7 @@ import subprocess
 from contextlib import contextmanager
 
 from chaosctl.services.backends.launch import BackendServer
+from chaosctl.services.linux.short_paths import remove_short_path
 from tests.services.backends.conftest import need
 from tests.waiting import wait_until
 
@@ -38,3 +39,4 @@ def running_redis(tmp_path, *, survives_kill):
         yield server
     finally:
         server.kill()
+        remove_short_path(server.folder)

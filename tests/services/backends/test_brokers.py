@@ -48,7 +48,7 @@ def test_a_dead_letter_does_not_count_as_lost(on_processes):
 @pytest.mark.usefixtures("nothing_installed")
 def test_a_missing_broker_names_its_package(on_processes):
     with pytest.raises(
-        MissingRequirement, match=r"unknown, not run: redis is not installed\. Run: apt-get install redis-server"
+        MissingRequirement, match=r"unknown, not run: redis is not installed\. Run: (apt-get|brew) install redis"
     ) as missing:
         on_processes("outbox/redis-append-only")
     assert missing.value.exit_code == ExitCode.UNKNOWN

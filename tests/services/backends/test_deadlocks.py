@@ -19,7 +19,7 @@ def relay(listener, server, frames):
     kind, _, address = server.partition(":")
     decoder = Decoder()
     with listener, listener.accept()[0] as client, socket.socket(socket.AF_UNIX) as upstream, suppress(OSError):
-        upstream.connect("\0" + address[1:] + ("/.s.PGSQL.5432" if kind == "postgresql" else ""))
+        upstream.connect(address.replace("@", "\0") + ("/.s.PGSQL.5432" if kind == "postgresql" else ""))
         while True:
             sender = select.select([client, upstream], [], [])[0][0]
             if not (data := sender.recv(65536)):

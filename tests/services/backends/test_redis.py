@@ -107,7 +107,7 @@ def test_a_call_to_a_paused_broker_times_out(server):
     queue.create()
     os.kill(server.process.pid, signal.SIGSTOP)
     # Threads stop one by one, so an immediate request could still be answered.
-    os.waitid(os.P_PID, server.process.pid, os.WSTOPPED | os.WNOWAIT)
+    os.waitpid(server.process.pid, os.WUNTRACED)
 
     started_s = time.monotonic()
     with pytest.raises(ConnectionLost):

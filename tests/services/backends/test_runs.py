@@ -7,8 +7,8 @@ import os
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
+import psutil
 import pytest
 
 from chaosctl.support.errors import ExitCode, MissingRequirement
@@ -39,7 +39,8 @@ def test_database_errors_abort_with_participant_error(name, on_processes):
 @pytest.mark.usefixtures("nothing_installed")
 def test_a_missing_server_names_its_package(on_processes):
     with pytest.raises(
-        MissingRequirement, match=r"unknown, not run: postgresql is not installed\. Run: apt-get install postgresql"
+        MissingRequirement,
+        match=r"unknown, not run: postgresql is not installed\. Run: (apt-get|brew) install postgresql",
     ) as missing:
         on_processes("two-phase-commit/postgresql-manager-crash")
     assert missing.value.exit_code == ExitCode.UNKNOWN
@@ -70,12 +71,5 @@ def test_no_server_outlives_a_chaosctl_that_is_killed(tmp_path):
 
 def find_postgres_servers(folder):
     """Return the main PostgreSQL processes whose data is in `folder`. Their children exit with them."""
-    processes = []
-    for path in Path("/proc").glob("[0-9]*/cmdline"):
-        try:
-            command = path.read_bytes().split(b"\0")
-        except OSError:
-            continue
-        if any(os.fsencode(folder) in word for word in command) and b"-D" in command:
-            processes.append(path)
-    return processes
+    commands = (process.info["cmdline"] or [] for process in psutil.process_iter(["cmdline"]))
+    return [command for command in commands if "-D" in command and str(folder) in " ".join(command)]

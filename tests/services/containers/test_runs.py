@@ -33,7 +33,7 @@ from tests.services.containers.conftest import (
 from tests.waiting import wait_until
 
 # One at a time, because each test looks at all that the engine has.
-pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("containers"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.linux, pytest.mark.processes, pytest.mark.xdist_group("containers"), pytest.mark.timeout(900)]
 
 LOST_ANSWER = """
 name = "lost-answer"

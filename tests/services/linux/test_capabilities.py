@@ -8,7 +8,7 @@ import pytest
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from tests.environments.confine import CONFINE, DEFAULT_CAPABILITIES, why_not_confinable
 
-pytestmark = [pytest.mark.processes, pytest.mark.thorough]
+pytestmark = [pytest.mark.linux, pytest.mark.processes, pytest.mark.thorough]
 
 SERVER = """
 import os, subprocess, sys

@@ -37,7 +37,7 @@ PACKET_FAULTS = (
     '{ kind = "partition", shape = "isolate", target = "n1", at = "1500ms", duration = "1s" }',
 )
 
-pytestmark = [pytest.mark.processes, pytest.mark.thorough]
+pytestmark = [pytest.mark.linux, pytest.mark.processes, pytest.mark.thorough]
 
 
 @pytest.fixture

@@ -11,6 +11,8 @@ import pytest
 from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
 from chaosctl.support.errors import MissingRequirement
 
+pytestmark = pytest.mark.linux
+
 ORDINARY_UID = 1000
 
 

@@ -7,7 +7,7 @@ from chaosctl.services.linux.process_tree import descendants, is_waiting, signal
 from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
 
-SHORT_LIVED_CHILDREN = "for round in $(seq 300); do (/bin/true & /bin/true & wait) & /bin/true; wait; done"
+SHORT_LIVED_CHILDREN = "for round in $(seq 300); do (sleep 0 & sleep 0 & wait) & sleep 0; wait; done"
 
 
 def test_reading_a_tree_tolerates_exiting_processes():

@@ -273,6 +273,7 @@ async def assert_silent(stream):
 
 
 @pytest.mark.parametrize("next_step", ["sends", "keeps-alive"])
+@pytest.mark.linux
 async def test_a_half_open_connection_is_reset_only_for_bytes_or_keep_alive(next_step, monkeypatch):
     monkeypatch.setattr("chaosctl.services.linux.tcp_pipe.KEEP_ALIVE_S", 0.01)
     async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:

@@ -8,7 +8,11 @@ import pytest
 from chaosctl.services.linux.capabilities import Capability, root_lacks
 from chaosctl.services.linux.users import current_user, run_as
 
-pytestmark = [pytest.mark.processes, pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch accounts")]
+pytestmark = [
+    pytest.mark.linux,
+    pytest.mark.processes,
+    pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch accounts"),
+]
 
 
 @pytest.mark.parametrize(("question", "is_granted"), [("-readable", True), ("-writable", False)])

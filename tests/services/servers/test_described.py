@@ -124,7 +124,7 @@ def test_only_packet_faults_need_namespaces(monkeypatch):
 
 def test_a_missing_server_names_its_package(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(BadInput, match=r"etcd is not installed\. Run: apt-get install etcd-server"):
+    with pytest.raises(BadInput, match=r"etcd is not installed\. Run: (apt-get install etcd-server|brew install etcd)"):
         load_plan(library.find_experiment("etcd/partition"), seed=1, overrides=(), simulate=False)
 
 
