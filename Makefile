@@ -47,6 +47,10 @@ conformance-real-time: $(VENV)/.developer
 conformance-simulated: $(VENV)/.developer
 	nice -n 19 env $(CONFORMANCE) -n auto --timeout 3600 -m '(conformance or scaled) and not processes'
 
+.PHONY: environments
+environments: $(VENV)/.developer  ## Follow the README where users are. Needs root on Debian. ONLY=lowest selects, WITH_TESTS=1 adds `make test`.
+	$(BIN)/python -m tests.environments $(if $(WITH_TESTS),--with-tests) $(ONLY)
+
 databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: half an hour.
 	$(BIN)/python -m tests.services.backends.databases
 
