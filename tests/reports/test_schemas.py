@@ -71,9 +71,15 @@ def test_new_prints_the_schema():
     assert json.loads(result.stdout) == schema(catalogue())
 
 
+def _with_sorted_alternatives(table):
+    """Their order depends on the version of msgspec."""
+    return table | {"anyOf": sorted(table["anyOf"], key=str)} if "anyOf" in table else table
+
+
 def test_report_matches_the_published_schema(store):
-    published = json.loads((SCHEMAS / "report.schema.json").read_text(encoding="utf-8"))
-    assert published == json.loads(json.dumps(document.schema())), "python scripts/write_reference.py writes it anew"
+    texts = (SCHEMAS / "report.schema.json").read_text(encoding="utf-8"), json.dumps(document.schema())
+    published, current = (json.loads(text, object_hook=_with_sorted_alternatives) for text in texts)
+    assert published == current, "python scripts/write_reference.py writes it anew"
     validator = jsonschema.Draft202012Validator(published)
     run_json = {"mechanism": "message", "versions": {}, "machine": {}, "experiment": "by-hand"}
     for run in (store(*failed_run(), **run_json), store(RunBuilder(), None, **run_json)):
