@@ -17,6 +17,7 @@ from chaosctl.analysis.history.event_types.runner import (
     CallRefused,
     NotRecovered,
     NotTried,
+    OutsideTraffic,
     RateChosen,
     ScenarioLearned,
     StepEnded,
@@ -142,7 +143,7 @@ def untested_notes(recording: Recording) -> Iterator[str]:
 
     for traffic in events_of(recording, UnlabelledTraffic):
         yield printable(f"Not seen: {traffic.why}")
-    yield from (printable(event.why) for event in events_of(recording, CallRefused, UnreadTraffic))
+    yield from (printable(event.why) for event in events_of(recording, CallRefused, OutsideTraffic, UnreadTraffic))
     if steps := events_of(recording, StepEnded):
         # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
         for operation in steps[0].held_back:

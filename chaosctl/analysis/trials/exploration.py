@@ -13,7 +13,13 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.checks.liveness.outages import find_outage
-from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic, UnreadTraffic
+from chaosctl.analysis.history.event_types.runner import (
+    CallRefused,
+    OutsideTraffic,
+    TrafficNote,
+    UnlabelledTraffic,
+    UnreadTraffic,
+)
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, Search, SearchRun, TriedRequest
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -56,7 +62,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         account.add(judged[number][0], [each.name for each in requests], [each.trial for each in counted[number]])
         gaps += _gaps_of_run(runs[number]) if counted[number] else ()
     gaps = list(dict.fromkeys([*gaps, *account.gaps]))
-    notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused)]
+    notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused, OutsideTraffic)]
     trials = [each.trial for each in judgements]
     notes += [*_timers_not_outlasted(judgements), *untested_failovers(trials, warm_up)]
     tried, not_tried = _count_tried(trials), _not_tried(search, trials)
@@ -176,7 +182,7 @@ def _checks_of(run: StoredRun) -> dict[str, CheckResult]:
     return {"progress": decide_overdue(outage, run.recording)} if outage else {}
 
 
-def _reasons(runs: Sequence[StoredRun], *types: type[UnlabelledTraffic | UnreadTraffic | CallRefused]) -> list[str]:
+def _reasons(runs: Sequence[StoredRun], *types: type[UnlabelledTraffic | TrafficNote]) -> list[str]:
     return list(dict.fromkeys(event.why for run in runs for event in events_of(run.recording, *types)))
 
 

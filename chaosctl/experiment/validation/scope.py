@@ -48,7 +48,7 @@ SUBJECT_KEYS: dict[tuple[str, ...], str] = {
     ("system", "options"): "only patterns have this key. Pass arguments to your own node instead.",
     ("system", "environment"): "needs a service with `start`.",
     ("system", "skip"): "needs `compose`.",
-    ("system", "allow"): "needs `compose`.",
+    ("system", "allow"): "needs `compose`, or a service with `start`.",
     ("system", "scenario_network"): "needs `compose`.",
     ("stepwise",): "needs [system.service].",
     ("expect", "promise"): "needs [system.service].",

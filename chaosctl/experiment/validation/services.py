@@ -65,11 +65,13 @@ class ServicesScope(Scope):
         self._check_promises()
         self._check_stepwise()
         system = self.experiment.system
-        for key in ("skip", "allow", "scenario_network"):
+        for key in ("skip", "scenario_network"):
             if getattr(system, key) and not system.compose:
                 self.diagnostics.add(("system", key), SUBJECT_KEYS["system", key], at_key=True)
-        if system.environment and not any(service.start or service.container for service in system.services.values()):
-            self.diagnostics.add(("system", "environment"), SUBJECT_KEYS["system", "environment"], at_key=True)
+        starts_programs = any(service.start or service.container for service in system.services.values())
+        for key in ("environment", "allow"):
+            if getattr(system, key) and not starts_programs:
+                self.diagnostics.add(("system", key), SUBJECT_KEYS["system", key], at_key=True)
         if len(system.services) != 1 and self.diagnostics.has_error_at("system", "services"):
             return  # Services refer to each other, so one invalid table would cause follow-up errors in the others.
 

@@ -46,7 +46,6 @@ class Traffic:
         self.observers: list[Callable[[LabelledMessage], None]] = []
         self.journal = journal
         self.new_message_id = new_message_id
-        self._server_kind_of_node = system.servers()
         self._left_out = system.left_out_nodes()
         self._redises = {node for node, kind in system.servers().items() if "redis" in load_system(kind).queries}
         self.denies_tls = False
@@ -78,12 +77,6 @@ class Traffic:
             return None
         decoder = Decoder(self._followed_ids, is_redis=server in self._redises)
         return Connection(self, decoder, next(self._connection_numbers), clients, server)
-
-    def saw_bypass(self, node: str, address: str) -> None:
-        """Record that one of the user's programs has a connection that does not pass through the proxy."""
-        # Servers have helper processes, such as RabbitMQ's epmd.
-        if node not in self._server_kind_of_node and node not in self._left_out:
-            self.record_unlabelled(node, address, f"{node} is connected to {address}, past chaosctl and its faults.")
 
     def tls_problems(self, since_ns: int = 0) -> list[str]:
         """Return a text for each link whose connections end unused after we have denied them TLS."""

@@ -8,7 +8,14 @@ from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.analysis.history.event_types.runner import MalformedLine, NodeProblem, PointReached, Synced
+from chaosctl.analysis.history.event_types.runner import (
+    MalformedLine,
+    NodeProblem,
+    OutsideTraffic,
+    PointReached,
+    Synced,
+    UnlabelledTraffic,
+)
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
@@ -19,6 +26,8 @@ from chaosctl.runner.cluster.router import Envelope
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.workloads.script import Script
+from chaosctl.support.errors import RunError
+from chaosctl.support.text import escape_controls
 
 MAX_QUOTED_BYTES = 200
 """How much of a malformed report is recorded."""
@@ -68,7 +77,17 @@ class StepReport(msgspec.Struct, tag_field="type", tag="step_done"):
     step: Literal["once", "setup"]
 
 
-_decode_report = msgspec.json.Decoder(EventReport | SyncReport | PointReport | ProblemReport | StepReport).decode
+class ConnectionReport(msgspec.Struct, tag_field="type", tag="connection", frozen=True):
+    """An adapter tells of connections that do not pass through chaosctl. See `Guard`."""
+
+    effect: Literal["note", "gap", "stop"]
+    address: str
+    why: str
+
+
+_decode_report = msgspec.json.Decoder(
+    EventReport | SyncReport | PointReport | ProblemReport | StepReport | ConnectionReport
+).decode
 
 
 class NodeListener:
@@ -83,6 +102,7 @@ class NodeListener:
         self._schedule = schedule
         self._script = script
         self._lateness = lateness
+        self._connection_reports: set[ConnectionReport] = set()
 
     def begin(self) -> None:
         """Subscribe to the message types that triggers wait for. The script must have begun."""
@@ -120,6 +140,17 @@ class NodeListener:
                 self._journal.event(NodeProblem, node=node, why=report.what)
             case StepReport(step=step):
                 self._members.by_name[node].finished_steps.add(step)
+            case ConnectionReport() if report not in self._connection_reports:
+                self._on_connection(node, report)
+
+    def _on_connection(self, node: str, report: ConnectionReport) -> None:
+        self._connection_reports.add(report)
+        if report.effect == "stop":
+            raise RunError(escape_controls(report.why))
+        if report.effect == "gap":
+            self._journal.event(UnlabelledTraffic, node=node, dest=report.address, why=report.why)
+        else:
+            self._journal.event(OutsideTraffic, node=node, why=report.why)
 
     def _on_event(self, node: str, report: EventReport, envelope: Envelope) -> None:
         event = self._record(node, report, envelope)

@@ -21,7 +21,9 @@ from chaosctl.runner.subjects.deployment import Deploy
 from chaosctl.runner.subjects.subject import Subject
 from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.runner.workloads.workload import Workload
+from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.containers.engine import connect_to_engine
+from chaosctl.services.linux.connect_filter import can_filter
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import LEADER_EVENTS, System, load_system
 from chaosctl.support.errors import BadInput, MissingRequirement
@@ -71,6 +73,8 @@ class ServicesSubject(Subject):
         super().locate_programs(file)
         _require_installed_servers(self.experiment, file)
         _check_namespaces(self.experiment, file)
+        if any(service.start for service in self.experiment.system.services.values()) and not can_filter():
+            sys.stderr.write(f"{UNGUARDED.template}\n")
 
     def node_timeouts(self) -> list[TimeLimit]:
         return [TimeLimit(self.system_class.failure_timeout_s, "")]

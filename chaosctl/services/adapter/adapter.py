@@ -35,6 +35,7 @@ from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
 from chaosctl.node.host import read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
 from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
+from chaosctl.services.adapter.guard import Finding, Guard
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.adapter.workers import PinningUnderLoad, WorkerPool
@@ -80,16 +81,17 @@ def main() -> None:
     programs = ServicePrograms()
     driver = SystemDriver(instructions, abort_run)
     output = _Output(instructions.node.name, settings.incarnation)
+    guard = Guard(instructions.boundary, output.report_connection, abort_run)
     if is_first_start:
-        driver.run_once_programs()
+        guard.run(driver.run_once_programs)
         output.report_step("once")
 
     if commands := driver.commands():  # There are none if the user runs the service, and gives only its `endpoints`.
         _wait_for_free_ports(instructions)
-        programs.start(commands, driver.system, driver.container)
+        guard.run(partial(programs.start, commands, driver.system, driver.container))
         deadline = time.monotonic() + instructions.start_timeout
         if "setup" not in settings.finished_steps:  # A container may exit at first, and rely on its `restart`.
-            _repeat_until_no_error(driver.try_setup, deadline, instructions.start_timeout)
+            _repeat_until_no_error(partial(guard.run, driver.try_setup), deadline, instructions.start_timeout)
             output.report_step("setup")
         _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout)
 
@@ -261,6 +263,10 @@ class _Output:
 
     def report_step(self, step: str) -> None:
         self._send(RUNNER, {"type": "step_done", "step": step})
+
+    def report_connection(self, finding: Finding, address: str) -> None:
+        why = finding.template.format(node=self._node, address=address)
+        self._send(RUNNER, {"type": "connection", "effect": finding.effect, "address": address, "why": why})
 
     def close(self) -> None:
         """Wait until all messages so far are written."""

@@ -24,6 +24,7 @@ import msgspec
 
 from chaosctl.experiment.services.placeholders import as_literal
 from chaosctl.node.messages import ErrorCode
+from chaosctl.services.adapter.guard import Boundary
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
@@ -269,6 +270,8 @@ class Instructions(msgspec.Struct):
     """How long a client waits for an answer."""
     has_leader: bool = False
     """Whether the adapter polls `System.term_led`."""
+    boundary: Boundary | None = None
+    """For a program of the user that the adapter starts on this machine."""
 
     def write(self, data_folder: Path) -> None:
         """Write the file that the adapter of the node with this data folder reads when it starts."""

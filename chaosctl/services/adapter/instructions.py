@@ -15,8 +15,10 @@ from chaosctl.experiment.model import Experiment, RequestTable, ServiceTable, Sy
 from chaosctl.experiment.services.connections import ports_of
 from chaosctl.services.adapter.commands import Command
 from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, ServerRecipe
+from chaosctl.services.adapter.guard import Boundary
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.program import OnceProgram, ProgramOptions
+from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.carrier import Carrier
 from chaosctl.services.servers.queries import MAX_QUERY_S
 from chaosctl.services.servers.system import ServerNode, load_system
@@ -95,6 +97,16 @@ class _Service:
             start_timeout=self._table.start_timeout,
             timeout=self._experiment.workload.timeout,
             has_leader=self._table.leader is not None,
+            boundary=self._boundary(node.name) if self._table.start and not node.container else None,
+        )
+
+    def _boundary(self, node: str) -> Boundary:
+        mappings = self._carrier.port_mappings.values()
+        return Boundary(
+            ports=frozenset(split_address(address).port for mapping in mappings for address in mapping),
+            allowed=self._system.allow,
+            has_private_network=bool(self._carrier.namespaces[node]),
+            reports_peers=self._experiment.is_application and not self._table.leave_out,
         )
 
     def _program_options(self, node: ServerNode) -> ProgramOptions:

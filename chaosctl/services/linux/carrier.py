@@ -79,9 +79,6 @@ class Labeller(Protocol):
     def open(self, clients: Sequence[str], server: str) -> "LabelledConnection | None":
         """Begin to read a connection, unless it is left out. `clients` are the nodes that may have opened it."""
 
-    def saw_bypass(self, node: str, address: str) -> None:
-        """Note that a node is connected to a server outside the experiment. No fault can affect that connection."""
-
     def saw_refused_call(self, node: str, why: str) -> None:
         """Note that a node tried to reach an address outside the experiment, and that the carrier refused that."""
 

@@ -7,7 +7,6 @@ and a value, and may contain further attributes. Messages and attributes start a
 import os
 import socket
 import struct
-from collections.abc import Iterator
 
 # Protocols, flags and message types, from linux/netlink.h and linux/sock_diag.h.
 NETLINK_ROUTE = 0
@@ -15,7 +14,6 @@ NETLINK_SOCK_DIAG = 4
 NLM_F_REQUEST = 0x1
 NLM_F_ACK = 0x4
 NLM_F_EXCL = 0x200
-NLM_F_DUMP = 0x300
 NLM_F_CREATE = 0x400
 SOCK_DIAG_BY_FAMILY = 20
 
@@ -48,32 +46,10 @@ def request_change(kernel: socket.socket, message_type: int, body: bytes, flags:
         raise OSError(-status, os.strerror(-status))
 
 
-def request_dump(kernel: socket.socket, message_type: int, body: bytes) -> Iterator[bytes]:
-    """Ask for all objects that match a request, and yield the message about each, without its header."""
-    send_request(kernel, message_type, body, NLM_F_DUMP)
-    while datagram := kernel.recv(MAX_DATAGRAM_BYTES):
-        while datagram:
-            length, answer_type, *_ = MESSAGE_HEADER.unpack_from(datagram)
-            if answer_type != message_type:  # The end of the dump, or an error.
-                return
-            yield datagram[MESSAGE_HEADER.size : length]
-            datagram = datagram[length + _padding(length) :]
-
-
 def encode_attribute(attribute_type: int, value: bytes) -> bytes:
     """Return an attribute with its header and padding."""
     length = ATTRIBUTE_HEADER.size + len(value)
     return ATTRIBUTE_HEADER.pack(length, attribute_type) + value + bytes(_padding(length))
-
-
-def decode_attributes(data: bytes) -> dict[int, bytes]:
-    """Return the values of a sequence of attributes, by type."""
-    values = {}
-    while data:
-        length, attribute_type = ATTRIBUTE_HEADER.unpack_from(data)
-        values[attribute_type] = data[ATTRIBUTE_HEADER.size : length]
-        data = data[length + _padding(length) :]
-    return values
 
 
 def _padding(length: int) -> int:

@@ -24,7 +24,7 @@ import trio
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.services.linux.addresses import Address, PortReservations
-from chaosctl.services.linux.bypasses import watch_for_direct_connections, watch_for_outside_connections
+from chaosctl.services.linux.bypasses import watch_for_direct_connections
 from chaosctl.services.linux.carrier import Carrier, PortMapping, Run
 from chaosctl.services.linux.loopback import Loopback, private_loopback
 from chaosctl.services.linux.socket_owners import SocketOwners
@@ -82,14 +82,9 @@ class TcpProxy(Carrier):
         forwarder = Forwarder(run, self._has_keep_alive)
         owners = self._resources.enter_context(closing(SocketOwners(run.root_pids, self._loopback)))
         node_by_inside_port = {port.inside_port: port.node for port in self._ports}
-        all_ports = {*node_by_inside_port, *(port.outside_port for port in self._ports)}
         async with trio.open_nursery() as nursery:
             if len(self._nodes) > 1:
                 nursery.start_soon(watch_for_direct_connections, self._loopback, node_by_inside_port, run)
-            if run.labeller is not None:
-                nursery.start_soon(
-                    watch_for_outside_connections, self._loopback, all_ports, run.root_pids, run.labeller
-                )
             for port in self._ports:
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
                 nursery.start_soon(trio.serve_listeners, partial(self._serve, port, owners, forwarder), [listener])

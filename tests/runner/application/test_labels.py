@@ -16,6 +16,7 @@ from chaosctl.analysis.verdict.coverage import coverage_gaps
 from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.planning import load_plan
+from chaosctl.services.linux.connect_filter import can_filter
 from chaosctl.support.units import NS_PER_MS
 
 pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("labels")]
@@ -104,7 +105,8 @@ def misspelt_run(tmp_path_factory):
     folder = tmp_path_factory.mktemp("misspelt_run")
     with socket.create_server(("127.0.0.1", 0)) as outsider:
         port = outsider.getsockname()[1]
-        return Run(folder, MISSPELT_AND_COUNTED_FAULTS, f'system.environment.OUTSIDER="{port}"', "duration=3s"), port
+        overrides = (f'system.environment.OUTSIDER="{port}"', f'system.allow=["localhost:{port}"]', "duration=3s")
+        return Run(folder, MISSPELT_AND_COUNTED_FAULTS, *overrides), port
 
 
 @pytest.mark.parametrize(("fault", "orders"), [("request", 1), ("answer", 2)])
@@ -160,5 +162,5 @@ def test_unreadable_and_bypassing_traffic_is_named(misspelt_run):
     report = "\n".join(untested_notes(run.recording))
     assert "Not read: the traffic between api-1 and bank (TLS)" in report
     assert f"api-1 is connected to 127.0.0.1:{port}" in report
-    assert "api-1 is connected to bank.socket" in report
+    assert "bank.socket, past chaosctl" in report or not can_filter()
     assert "bank is connected" not in report, "a program may talk to itself"

@@ -332,9 +332,6 @@ class ByteLabeller:
         for start, byte in enumerate(data):
             yield start, LabelledMessage(id=byte, time_ns=0, source="n1", dest="n2", label=chr(byte))
 
-    def saw_bypass(self, *_connection):
-        pass
-
 
 async def test_a_delayed_message_holds_back_only_its_own_connection():
     async with proxied_cluster(ByteLabeller()) as cluster:

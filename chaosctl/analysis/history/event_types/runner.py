@@ -122,6 +122,10 @@ class UnreadTraffic(TrafficNote):
     dest: str
 
 
+class OutsideTraffic(TrafficNote):
+    """A program was allowed to reach a server outside the experiment, or chaosctl could not have prevented that."""
+
+
 class CallRefused(TrafficNote):
     """A container called an address outside its project, and chaosctl refused the connection."""
 

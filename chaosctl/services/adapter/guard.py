@@ -1,0 +1,272 @@
+"""Keeps the user's programs from servers outside the experiment, such as this machine's own Redis.
+
+A private network does not suffice: not every run has one, and it does not hide Unix sockets. So each connection of a
+program waits until its adapter has looked at the destination. One to an outside server never begins, and the run stops.
+
+Where the machine cannot hold a connection back, as on macOS, the adapter polls its programs' sockets instead. That
+misses short connections and comes after the first write, so the user is warned first.
+"""
+
+import errno
+import os
+import re
+import socket
+import struct
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from fnmatch import fnmatchcase
+from functools import partial
+from typing import Literal, NamedTuple, NoReturn, TypeVar
+
+import msgspec
+import psutil
+
+from chaosctl.services.linux.addresses import Address
+from chaosctl.services.linux.connect_filter import Destination, answer, filter_this_thread, next_call
+from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.linux.tcp_table import LISTEN, parse_tcp_table, read_tcp_table
+
+POLL_S = 0.3
+PROBE_TIMEOUT_S = 1.0
+
+NO_SERVER_ERRORS = (errno.ECONNREFUSED, errno.ENOENT, errno.EPROTOTYPE, errno.EACCES, errno.EADDRNOTAVAIL)
+
+MAX_EXIT_S = 0.5
+"""How long the sockets of a killed process may stay open."""
+
+DNS_PORT = 53
+SYSTEM_SOCKETS = re.compile(
+    r"/dev/log|/var/lib/sss/|(/private)?(/var)?/run/(systemd/|dbus/|nscd/|avahi-daemon/|mDNSResponder)"
+)
+"""The C library uses these for logs and names. They hold no data of an application."""
+
+T = TypeVar("T")
+
+
+class Finding(NamedTuple):
+    """What the runner is told. A `gap` keeps a search from passing, and `stop` ends the run."""
+
+    effect: Literal["note", "gap", "stop"]
+    template: str
+
+
+_ADVICE = (
+    "Give it the address of a service, such as {{db:5432}}. "
+    'If it may change the data there, set [system] allow = ["{address}"].'
+)
+PREVENTED = Finding("stop", "{node} tried to reach {address}, outside the experiment. Nothing was sent. " + _ADVICE)
+CONNECTED = Finding("stop", "{node} reached {address}, outside the experiment, and may have changed data. " + _ADVICE)
+PEER = Finding("gap", "{node} is connected to {address}, past chaosctl and its faults.")
+ALLOWED = Finding("note", "{node} is connected to {address}, which system.allow permits. No fault applies there.")
+UNREADABLE = Finding("note", "chaosctl may not inspect a process of {node}, so it could not keep it from real servers.")
+UNGUARDED = Finding(
+    "note",
+    "On this machine, chaosctl cannot keep your programs from real servers, such as one at localhost:6379. "
+    "It stops when it sees such a connection, but can miss a short one.",
+)
+
+
+class Boundary(msgspec.Struct, frozen=True):
+    """What the programs of a node may reach, besides each other."""
+
+    ports: frozenset[int]
+    """Those of the experiment, on this machine."""
+    allowed: list[str]
+    has_private_network: bool
+    reports_peers: bool
+
+
+class Guard:
+    """Watches the processes that are started through `run`. Without a boundary, it watches nothing."""
+
+    def __init__(
+        self, boundary: Boundary | None, report: Callable[[Finding, str], None], abort: Callable[[str], NoReturn]
+    ) -> None:
+        self._report = report
+        self._accepted: set[Destination] = set()
+        self._starter: ThreadPoolExecutor | None = None
+        if boundary is None:
+            return
+        self._boundary = boundary
+        # The filter belongs to one thread, so the requests of clients do not wait for it.
+        self._starter = ThreadPoolExecutor(1)
+        watch: Callable[[], None] = self._poll
+        with suppress(OSError):
+            watch = partial(self._answer_calls, self._starter.submit(filter_this_thread).result())
+
+        def watch_or_abort() -> None:
+            try:
+                watch()
+            except Exception as error:
+                abort(f"cannot check the connections of the program: {error!r}")
+
+        threading.Thread(target=watch_or_abort, daemon=True).start()
+
+    def run(self, start: Callable[[], T]) -> T:
+        return self._starter.submit(start).result() if self._starter else start()
+
+    def _answer_calls(self, filter_fd: int) -> None:
+        while True:
+            call = next_call(filter_fd)
+            destination = call.destination
+            if not call.is_readable:
+                self._report(UNREADABLE, "")
+            if destination is None or self._is_harmless(destination):
+                answer(filter_fd, call)
+            elif not _has_server(destination):  # We refuse it ourselves, because a server may start at any moment.
+                is_missing = isinstance(destination, str) and destination[0] == "/" and not os.path.exists(destination)
+                answer(filter_fd, call, errno.ENOENT if is_missing else errno.ECONNREFUSED)
+            elif not self._is_outside(destination):
+                answer(filter_fd, call)
+            else:  # No answer: the program would fail, and its error would hide ours.
+                self._report(PREVENTED, _text(destination))
+
+    def _poll(self) -> None:
+        self._report(UNGUARDED, "")
+        while True:
+            time.sleep(POLL_S)
+            for destination in _destinations(self._boundary.ports):
+                if not self._is_harmless(destination) and self._is_outside(destination):
+                    self._report(CONNECTED, _text(destination))
+
+    def _is_harmless(self, destination: Destination) -> bool:
+        """Decide the usual cases, within microseconds."""
+        if destination in self._accepted:
+            return True
+        if isinstance(destination, str):
+            return bool(SYSTEM_SOCKETS.match(destination))
+        if destination.port == DNS_PORT:
+            return True
+        if _is_local(destination.host):
+            return destination.port in self._boundary.ports
+        return self._boundary.has_private_network
+
+    def _accept(self, destination: Destination) -> bool:
+        """Return whether the server belongs to a node or is allowed. If so, remember that."""
+        if not _is_bound(destination, [os.getpid(), *descendants(os.getpid())]):
+            is_private = isinstance(destination, Address) and self._boundary.has_private_network
+            if is_private or _is_bound(destination, _pids_of_all_nodes()):
+                if self._boundary.reports_peers:
+                    self._report(PEER, _text(destination))
+            elif any(_matches(destination, pattern) for pattern in self._boundary.allowed):
+                self._report(ALLOWED, _text(destination))
+            else:
+                return False
+        self._accepted.add(destination)
+        return True
+
+    def _is_outside(self, destination: Destination) -> bool:
+        if self._accept(destination):
+            return False
+        if isinstance(destination, Address) and not _is_local(destination.host):
+            return True
+        if not _answers_from_outside(destination):
+            return False
+        time.sleep(MAX_EXIT_S)  # A killed process of ours lists no sockets any more, but they still answer.
+        return not self._accept(destination) and _answers_from_outside(destination)
+
+
+def _text(destination: Destination) -> str:
+    if isinstance(destination, str):
+        return os.fsencode(destination).decode(errors="replace")
+    host, port = destination
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def _is_local(host: str) -> bool:
+    """Return whether an address is one of this machine's."""
+    if host in ("127.0.0.1", "::1"):
+        return True
+    with suppress(OSError), socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+        probe.bind((host, 0))
+        return True
+    return False
+
+
+def _has_server(destination: Destination) -> bool:
+    """Return False if it is certain that nothing listens. This disturbs no server."""
+    if isinstance(destination, str):
+        return destination.startswith("@") or os.path.exists(destination)
+    listeners = parse_tcp_table(read_tcp_table(), states={LISTEN})
+    return not _is_local(destination.host) or any(each.local_port == destination.port for each in listeners)
+
+
+def _answers_from_outside(destination: Destination) -> bool:
+    """Connect, and send nothing. Linux tells who listens at a Unix socket, even if its file has got another name."""
+    try:
+        if isinstance(destination, Address):
+            socket.create_connection(destination, PROBE_TIMEOUT_S).close()
+            return True
+        with socket.socket(socket.AF_UNIX) as probe:
+            probe.settimeout(PROBE_TIMEOUT_S)
+            probe.connect(_short_name(destination))
+            pid = None
+            if sys.platform == "linux":
+                (pid,) = struct.unpack("i", probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 4))
+            return pid not in _pids_of_all_nodes()
+    except OSError as error:  # After any other error, such as a timeout, the program might still get through.
+        return error.errno not in NO_SERVER_ERRORS
+
+
+def _short_name(path: str) -> str:
+    """Return a name for connect(2), which takes only about 100 bytes."""
+    return path.replace("@", "\0") if path.startswith("@") else min(path, os.path.relpath(path), key=len)
+
+
+def _matches(destination: Destination, pattern: str) -> bool:
+    """Return whether an entry of `system.allow` names the destination. A host name stands for its present addresses."""
+    if pattern == _text(destination) or fnmatchcase(_text(destination), pattern):
+        return True
+    if isinstance(destination, str):
+        return fnmatchcase(destination, os.path.realpath(pattern))
+    with suppress(OSError, UnicodeError):
+        found = socket.getaddrinfo(pattern.removesuffix(f":{destination.port}"), None)
+        return any(address[0] == destination.host for *_, address in found)
+    return False
+
+
+def _pids_of_all_nodes() -> Iterator[int]:
+    """Yield the processes below every adapter. Those of another instance hold no real data either."""
+    own_command = psutil.Process().cmdline()
+    for process in psutil.process_iter(["cmdline"]):
+        if process.info["cmdline"] == own_command:
+            yield from descendants(process.pid)
+
+
+def _is_bound(destination: Destination, pids: Iterable[int]) -> bool:
+    """Return whether one of these processes has a socket with this address."""
+    if isinstance(destination, str):
+        return any(local == destination for local, _, _ in _sockets(pids, "unix"))
+    ports = (local.port for local, _, _ in _sockets(pids, "tcp") if isinstance(local, Address))
+    return _is_local(destination.host) and destination.port in ports
+
+
+def _destinations(known_ports: frozenset[int]) -> set[Destination]:
+    """Return where the programs of this node are connected to. For a Unix socket, only macOS tells that."""
+    pids = descendants(os.getpid())
+    tcp = [(local.port, remote, state) for local, remote, state in _sockets(pids, "tcp") if isinstance(local, Address)]
+    served_ports = known_ports | {port for port, _, state in tcp if state == psutil.CONN_LISTEN}
+    remotes = {remote for port, remote, state in tcp if state == psutil.CONN_ESTABLISHED and port not in served_ports}
+    return remotes | {remote for local, remote, _ in _sockets(pids, "unix") if remote and not local}
+
+
+def _sockets(pids: Iterable[int], kind: Literal["tcp", "unix"]) -> Iterator[tuple[Destination, Destination, str]]:
+    """Yield the local address, the remote one and the state of each stream socket. A missing address is ""."""
+    for pid in pids:
+        with suppress(psutil.Error, OSError):
+            process = psutil.Process(pid)
+            for each in process.net_connections(kind):
+                if each.type == socket.SOCK_STREAM:
+                    yield _normalized(each.laddr, process), _normalized(each.raddr, process), each.status
+
+
+def _normalized(address: tuple[str, int] | tuple[()] | str, process: psutil.Process) -> Destination:
+    if not address:
+        return ""
+    if isinstance(address, tuple):
+        return Address(address[0].removeprefix("::ffff:"), address[1])
+    return address if address.startswith("@") else os.path.realpath(os.path.join(process.cwd(), address))

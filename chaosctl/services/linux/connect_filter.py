@@ -1,0 +1,130 @@
+"""Makes each connect(2) of a process and its descendants wait for our answer. See seccomp_unotify(2).
+
+It works for any language, needs no privileges, and Docker's default profile permits it. It is no sandbox: it does not
+see 32-bit programs, io_uring or TCP Fast Open.
+"""
+
+import ctypes
+import errno
+import os
+import platform
+import socket
+import struct
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache
+from typing import NamedTuple
+
+from chaosctl.services.linux.addresses import Address
+from chaosctl.services.linux.libc import call_libc
+
+NUMBERS_BY_MACHINE = {"x86_64": (0xC000003E, 317, 42), "aarch64": (0xC00000B7, 277, 203)}
+"""The architecture in linux/audit.h, and its numbers for seccomp(2) and connect(2)."""
+
+# From linux/prctl.h, linux/filter.h and linux/seccomp.h.
+PR_SET_NO_NEW_PRIVS = 38
+LOAD, JUMP_IF_EQUAL, RETURN = 0x20, 0x15, 0x06
+NUMBER_OFFSET, ARCHITECTURE_OFFSET = 0, 4
+RET_USER_NOTIF, RET_ALLOW = 0x7FC00000, 0x7FFF0000
+SET_MODE_FILTER = 1
+SPEC_ALLOW, NEW_LISTENER, TSYNC_ESRCH, WAIT_KILLABLE_RECV = 4, 8, 16, 32
+NOTIF_RECV, NOTIF_SEND, NOTIF_ID_VALID = 0xC0502100, 0xC0182101, 0x80082102
+CONTINUE = 1
+
+NOTIFICATION = struct.Struct("=QI20xi4xQI28x")
+"""struct seccomp_notif: its ID, the thread, and the three arguments of connect(2)."""
+
+MAX_ADDRESS_BYTES = 128
+
+Destination = Address | str
+"""A TCP address, or the real path of a Unix socket. An abstract name begins with "@"."""
+
+
+class Call(NamedTuple):
+    """A connect(2) that waits. `destination` is None for other protocols, such as UDP, and if it is not readable."""
+
+    id: int
+    destination: Destination | None
+    is_readable: bool = True
+
+
+@cache
+def can_filter() -> bool:
+    with ThreadPoolExecutor(1) as thread, suppress(OSError):
+        os.close(thread.submit(filter_this_thread).result())
+        return True
+    return False
+
+
+def filter_this_thread() -> int:
+    """Filter this thread and all that it starts, for good. Return the descriptor for `next_call`, or raise OSError."""
+    if sys.platform != "linux" or platform.machine() not in NUMBERS_BY_MACHINE:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    architecture, seccomp, connect = NUMBERS_BY_MACHINE[platform.machine()]
+    rules = [
+        (LOAD, 0, 0, ARCHITECTURE_OFFSET),
+        (JUMP_IF_EQUAL, 0, 3, architecture),
+        (LOAD, 0, 0, NUMBER_OFFSET),
+        (JUMP_IF_EQUAL, 0, 1, connect),
+        (RETURN, 0, 0, RET_USER_NOTIF),
+        (RETURN, 0, 0, RET_ALLOW),
+    ]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
+    program = struct.pack("HP", len(rules), ctypes.addressof(code))
+    call_libc("prctl", PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+    libc = ctypes.CDLL(None, use_errno=True)
+    # The first (Linux 5.19) keeps signals from interrupting a call while we decide. The second (5.7) does nothing
+    # here, but a kernel that lacks CONTINUE rejects it.
+    for flag in (WAIT_KILLABLE_RECV, TSYNC_ESRCH):
+        descriptor: int = libc.syscall(seccomp, SET_MODE_FILTER, NEW_LISTENER | SPEC_ALLOW | flag, program)
+        if descriptor >= 0:
+            return descriptor
+    raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def next_call(filter_fd: int) -> Call:
+    """Block until a process connects."""
+    while True:
+        with suppress(FileNotFoundError, InterruptedError):  # The caller has ended, or a signal has come.
+            call_id, *arguments = NOTIFICATION.unpack(_control(filter_fd, NOTIF_RECV, bytes(NOTIFICATION.size)))
+            try:
+                call = Call(call_id, _read_destination(*arguments))
+            except (OSError, OverflowError, ValueError, struct.error):
+                call = Call(call_id, None, is_readable=False)
+            _control(filter_fd, NOTIF_ID_VALID, struct.pack("=Q", call_id))  # Or we may have read anything.
+            return call
+
+
+def answer(filter_fd: int, call: Call, error_number: int = 0) -> None:
+    """Let a call go on, or make it fail."""
+    with suppress(FileNotFoundError):
+        _control(
+            filter_fd, NOTIF_SEND, struct.pack("=QqiI", call.id, 0, -error_number, 0 if error_number else CONTINUE)
+        )
+
+
+def _control(filter_fd: int, request: int, data: bytes) -> bytes:
+    import fcntl  # noqa: PLC0415 - validating a file loads this module, also on Windows.
+
+    return fcntl.ioctl(filter_fd, request, data)
+
+
+def _read_destination(thread_id: int, socket_fd: int, pointer: int, length: int) -> Destination | None:
+    if sys.platform != "linux":
+        raise NotImplementedError
+    protocol = os.getxattr(f"/proc/{thread_id}/fd/{socket_fd}", "system.sockprotoname")
+    if not protocol.startswith((b"TCP", b"MPTCP", b"UNIX")):
+        return None
+    with open(f"/proc/{thread_id}/mem", "rb", buffering=0) as memory:
+        address = os.pread(memory.fileno(), min(length, MAX_ADDRESS_BYTES), pointer)
+    (family,) = struct.unpack_from("=H", address)
+    if family in (socket.AF_INET, socket.AF_INET6):
+        host = address[4:8] if family == socket.AF_INET else address[8:24]
+        return Address(socket.inet_ntop(family, host).removeprefix("::ffff:"), int.from_bytes(address[2:4]))
+    if family != socket.AF_UNIX:
+        return None
+    name = os.fsdecode(address[2:])
+    if name.startswith("\0"):
+        return name.replace("\0", "@")
+    return os.path.realpath(os.path.join(f"/proc/{thread_id}/cwd", name.partition("\0")[0]))

@@ -1,0 +1,149 @@
+"""No program writes silently to a server outside the experiment. The "real server" is a socket of the test."""
+
+import json
+import re
+import socket
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from chaosctl.cli.running import run_one
+from chaosctl.reports.steps import untested_notes
+from chaosctl.runner.planning import load_plan
+from chaosctl.services.adapter.guard import UNGUARDED
+from chaosctl.services.linux.connect_filter import can_filter
+from chaosctl.support.errors import RunError
+
+pytestmark = pytest.mark.processes
+needs_filter = pytest.mark.skipif(not can_filter(), reason="this machine cannot hold a connection back")
+
+PROGRAM = """
+import os, socket, subprocess, sys, time
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+def write(address):
+    connection = socket.socket(socket.AF_UNIX if isinstance(address, str) else socket.getaddrinfo(*address)[0][0])
+    connection.connect(address)
+    connection.sendall(b"INCR orders")
+    return connection
+
+def act(moment):
+    if moment == os.environ["MOMENT"]:
+        exec(open("action.py").read(), globals())
+
+class Api(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+
+    def do_POST(self):
+        if os.environ["MOMENT"] == "child":
+            subprocess.run([sys.executable, __file__, "child"], env={"MOMENT": "child"}, start_new_session=True)
+        with open("orders", "a") as orders:
+            print(self.path[1:], file=orders)
+        self.do_GET()
+
+act(sys.argv[1])
+if sys.argv[1] == "start":
+    HTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+"""
+
+EXPERIMENT = """name = "real"
+duration = "200ms"
+grace = "0s"
+settle = "0s"
+faults = []
+workload = { rate = 10, timeout = "30s" }
+expect.effects.order.command = ["cat", "orders"]
+expect.pending.nothing.command = ["echo", "0"]
+[system.services]
+migration = { start = [PYTHON, "app.py", "migration"], once = true }
+seed = { start = [PYTHON, "app.py", "seed"], once = true, after = "api" }
+[system.services.api]
+start = [PYTHON, "app.py", "start", "{port:80}"]
+ready = "http://{listen:80}/"
+operations.order = { post = "/{id}" }
+""".replace("PYTHON", json.dumps(sys.executable))
+
+HARMLESS_CONNECTIONS = """
+own = socket.create_server(("127.0.0.1", 0))
+named = socket.create_server("own.socket", family=socket.AF_UNIX)
+os.link("own.socket", "linked.socket")
+kept = [write(address) for address in (own.getsockname(), "own.socket", "linked.socket")]
+socket.create_server("stale.socket", family=socket.AF_UNIX).close()
+assert all(socket.socket(socket.AF_UNIX).connect_ex(name) for name in ("stale.socket", "missing.socket"))
+assert socket.socket().connect_ex(("127.0.0.1", 1))
+socket.socket(type=socket.SOCK_DGRAM).connect_ex(("192.0.2.1", 80))
+"""
+
+
+def notes_of_run(moment, action, *overrides):
+    for name, text in {"orders": "", "app.py": PROGRAM, "action.py": action, "real.toml": EXPERIMENT}.items():
+        Path(name).write_text(text)
+    overrides = (f"system.environment.MOMENT={moment}", *overrides)
+    plan = load_plan(Path("real.toml").absolute(), seed=1, overrides=overrides, simulate=False)
+    return "\n".join(untested_notes(run_one(plan, Path.cwd() / "results", simulate=False).recording))
+
+
+def received(server):
+    server.setblocking(False)
+    data = b""
+    with suppress(BlockingIOError):
+        while True:
+            with server.accept()[0] as connection:
+                data += connection.recv(99)
+    return data
+
+
+@pytest.fixture
+def server():
+    with socket.create_server(("", 0)) as listener:
+        yield listener
+
+
+@needs_filter
+@pytest.mark.parametrize(
+    ("moment", "host"),
+    [
+        ("child", "127.0.0.1"),
+        pytest.param("migration", "127.0.0.2", marks=pytest.mark.thorough),
+        pytest.param("seed", "::ffff:127.0.0.1", marks=pytest.mark.thorough),
+        pytest.param("start", "192.0.2.1", marks=pytest.mark.thorough),
+    ],
+)
+def test_a_short_connection_stops_the_run_before_its_first_byte(server, moment, host):
+    port = server.getsockname()[1]
+    with pytest.raises(RunError, match=rf"api tried to reach \S+:{port},"):
+        notes_of_run(moment, f"write({host, port}).close()")
+    assert received(server) == b""
+
+
+@needs_filter
+@pytest.mark.thorough
+def test_a_unix_socket_is_reached_only_after_following_the_advice():
+    with socket.create_server("real.socket", family=socket.AF_UNIX) as server:
+        with pytest.raises(RunError) as stop:
+            notes_of_run("start", "write('real.socket')")
+        assert received(server) == b""
+
+        allowed = re.search(r"allow = (.*)\.", str(stop.value))[1]
+        assert "real.socket, which" in notes_of_run("start", "write('real.socket')", f"system.allow={allowed}")
+        assert received(server) == b"INCR orders"
+
+
+@pytest.mark.thorough
+def test_a_lasting_connection_stops_the_run_on_any_machine(server):
+    port = server.getsockname()[1]
+    with pytest.raises(RunError, match=f"127.0.0.1:{port}, outside the experiment"):
+        notes_of_run("start", f"kept = write(('127.0.0.1', {port})); time.sleep(600)")
+
+
+@pytest.mark.thorough
+def test_other_connections_stop_nothing_and_only_an_unguarded_run_warns(server, capsys):
+    with socket.create_connection(("127.0.0.1", server.getsockname()[1])):
+        notes = notes_of_run("start", HARMLESS_CONNECTIONS)
+
+    assert "is connected" not in notes
+    assert [UNGUARDED.template in text for text in (capsys.readouterr().err, notes)] == [not can_filter()] * 2
