@@ -1,6 +1,7 @@
-"""Says how a project with unsafe services can be tested: without them, or with a second Compose file that tames them.
+"""Says how a project with unsafe services can be tested: with a second Compose file that undoes their settings.
 
-A proxy or a browser can be left out. The application itself cannot, nor can what it calls.
+Nothing in a Compose file tells a tool from a worker, and a search without the worker would pass. So every container
+stays, and only the user leaves one out.
 """
 
 from collections.abc import Mapping
@@ -8,11 +9,8 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.experiment.compose.entry import entry_choices, ranked_programs
 from chaosctl.experiment.compose.project import ComposeProject, ComposeService
 from chaosctl.experiment.compose.safety import file_that_undoes, unsafe_settings, why_unsafe
-from chaosctl.experiment.compose.servers import stores_data
-from chaosctl.experiment.values import TomlTable
 
 
 class Remedies(NamedTuple):
@@ -21,31 +19,18 @@ class Remedies(NamedTuple):
     reasons: list[str]
     """A sentence for each unsafe service."""
     skipped: list[str]
+    """The services of a `provider`. They are no containers, so nothing is left of them without that key."""
     second_file: str
     """Its content, or "" if none is needed."""
 
 
-def remedies_for(
-    tables: Mapping[str, TomlTable], services: Mapping[str, ComposeService], project: ComposeProject
-) -> Remedies:
+def remedies_for(services: Mapping[str, ComposeService], project: ComposeProject) -> Remedies:
     reasons = {name: why for name, service in services.items() if (why := why_unsafe(service, project))}
-    stores = [name for name, table in tables.items() if stores_data(services[name], table.get("kind"))]
-    needed = set(stores)
-
-    programs = ranked_programs(tables, services)
-    for entry in ([choice.service for choice in entry_choices(tables, services)] or programs)[:1]:
-        uses_store = not needed.isdisjoint(tables[entry]["container"]["uses"])
-        if "build" in services[entry].settings or uses_store or reasons.keys() >= set(programs):
-            needed.add(entry)
-    callers = [services[name] for name in programs if name in needed or name not in reasons]
-    for name in reasons:
-        if any(caller.mentions(services[name]) for caller in callers if caller is not services[name]):
-            needed.add(name)
-
-    settings = [setting for name in reasons if name in needed for setting in unsafe_settings(services[name], project)]
+    skipped = [name for name in reasons if services[name].settings.get("provider")]
+    settings = [each for name in reasons if name not in skipped for each in unsafe_settings(services[name], project)]
     return Remedies(
         reasons=[f"{services[name].name} {why}." for name, why in reasons.items()],
-        skipped=[name for name in reasons if name not in needed],
+        skipped=skipped,
         second_file=file_that_undoes(settings) if settings else "",
     )
 

@@ -34,12 +34,15 @@ class UnsafeSetting(NamedTuple):
     """Such as "has `devices`"."""
     path: tuple[str, ...]
     """Where a second Compose file must write `remedy` to undo it."""
-    remedy: str = "!reset null"
+    remedy: str
 
 
 def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterator[UnsafeSetting]:
     for key, text in _unsafe_keys(service.settings):
-        yield UnsafeSetting(text, ("services", service.name, key))
+        remedy = "!reset null"
+        if isinstance(items := service.settings[key], list):  # The service may need the harmless ones.
+            remedy = f"!override {json.dumps([item for item in items if not any(_unsafe_keys({key: [item]}))])}"
+        yield UnsafeSetting(text, ("services", service.name, key), remedy)
 
     external = {name for name, volume in project.settings.get("volumes", {}).items() if (volume or {}).get("external")}
     for volume in service.settings.get("volumes", ()):

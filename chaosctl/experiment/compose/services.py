@@ -73,7 +73,7 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         diagnostics.add(("system", "services", name), f"{problem} {advice}", at_key=True)
     _note_remote_volumes(services, project)
     derived_tables = derive_tables(services, project)
-    remedies = remedies_for(derived_tables, services, project)
+    remedies = remedies_for(services, project)
     if remedies.reasons:
         advice = _advice_to_apply(remedies, system, Path(diagnostics.file).parent)
         diagnostics.add(("system", "compose"), "\n  ".join([*remedies.reasons, advice]))
@@ -142,7 +142,10 @@ def _advice_to_apply(remedies: Remedies, system: TomlTable, folder: Path) -> str
     if remedies.skipped:
         settings.append(f"system.skip={toml_text([*_as_texts(system.get('skip')), *remedies.skipped])}")
     purpose = "Then run" if remedies.second_file else "To leave out what is unsafe, run"
-    return "\n  ".join([*steps, f"{purpose}: {_command_with(settings)}"])
+    steps.append(f"{purpose}: {_command_with(settings)}")
+    if remedies.second_file:
+        steps.append("If a tool cannot run that way, and your application does not need it, add it to `system.skip`.")
+    return "\n  ".join(steps)
 
 
 def _command_with(settings: Sequence[str]) -> str:

@@ -44,7 +44,7 @@ def compose_starter(file: Path) -> dict[Path, str]:
     """
     project = read_project([file], {})
     services = name_services(project)
-    remedies = remedies_for(derive_tables(services, project), services, project)
+    remedies = remedies_for(services, project)
     second_file = {free_file_name(Path()): f"{remedies.second_file}\n"} if remedies.second_file else {}
     compose = [str(path) for path in (*with_override_file([file]), *second_file)] if second_file else str(file)
     lines = [f"# {reason}" for reason in remedies.reasons]

@@ -184,7 +184,7 @@ def test_new_application_writes_a_valid_experiment_beside_a_compose_file():
     assert CliRunner().invoke(app, ["new", "application"]).exit_code == 0
 
     system = load_file("chaos.toml", catalogue()).system
-    assert (system.node_names(), system.client_facing_services()) == (["api", "db"], ["api"])
+    assert (system.node_names(), system.client_facing_services()) == (["api", "db", "agent"], ["api"])
 
 
 def follow_advice(*options):
@@ -203,11 +203,22 @@ def follow_advice(*options):
 ENGINE_SOCKET = {"volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"]}
 
 
-def test_the_advice_skips_all_unsafe_tools_and_those_that_were_skipped_before():
-    router = {"image": "own", "ports": ["80:80"]} | ENGINE_SOCKET
-    write_project({"router": router, "browser": {"image": "own", "ipc": "host"}, "docs": {"image": "own"}})
+def test_the_advice_keeps_every_container_that_the_user_has_not_skipped():
+    unsafe = [
+        ENGINE_SOCKET,
+        {"volumes": ["real:/uploads"]},
+        {"build": ".", "privileged": True},
+        {"network_mode": "host", "ipc": "host"},
+        {"network_mode": "service:api"},
+        {"devices": ["/dev/fuse:/dev/fuse"], "security_opt": ["systempaths=unconfined"]},
+        {"volumes_from": ["container:real"]},
+    ]
+    workers = {f"worker{number}": {"image": "own"} | settings for number, settings in enumerate(unsafe)}
+    api = API | {"cap_drop": ["ALL"], "cap_add": ["CHOWN", "NET_ADMIN"]}
+    file = write_project({"api": api, "docs": {"image": "own"}} | workers, volumes={"real": {"external": True}})
 
-    assert follow_advice("--set", 'system.skip=["docs"]').node_names() == ["api"]
+    assert follow_advice("--set", 'system.skip=["docs"]').node_names() == ["api", *workers]
+    assert read_project([file, file.with_name("chaos.yaml")], {}).services["api"].settings["cap_add"] == ["CHOWN"]
 
 
 def test_the_advice_keeps_an_unsafe_application_and_its_server():
@@ -219,8 +230,8 @@ def test_the_advice_keeps_an_unsafe_application_and_its_server():
     Path("compose.override.yml").write_text("services: {worker: {image: own}}")
 
     assert CliRunner().invoke(app, ["new", "application"]).exit_code == 0
-    assert load_file("chaos.toml", catalogue()).system.node_names() == ["api", "db", "worker"]
-    assert follow_advice().node_names() == ["api", "db", "worker"]
+    assert load_file("chaos.toml", catalogue()).system.node_names() == ["api", "db", "agent", "worker"]
+    assert follow_advice().node_names() == ["api", "db", "agent", "worker"]
 
 
 BUILT = {"build": ".", "depends_on": ["db"]}
