@@ -28,7 +28,7 @@ import psutil
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.connect_filter import Destination, answer, filter_this_thread, next_call
 from chaosctl.services.linux.process_tree import descendants
-from chaosctl.services.linux.tcp_table import LISTEN, parse_tcp_table, read_tcp_table
+from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
 
 POLL_S = 0.3
 PROBE_TIMEOUT_S = 1.0
@@ -240,33 +240,29 @@ def _pids_of_all_nodes() -> Iterator[int]:
 def _is_bound(destination: Destination, pids: Iterable[int]) -> bool:
     """Return whether one of these processes has a socket with this address."""
     if isinstance(destination, str):
-        return any(local == destination for local, _, _ in _sockets(pids, "unix"))
-    ports = (local.port for local, _, _ in _sockets(pids, "tcp") if isinstance(local, Address))
-    return _is_local(destination.host) and destination.port in ports
+        return any(local == destination for local, _ in _unix_sockets(pids))
+    return _is_local(destination.host) and any(each.local_port == destination.port for each in connections_of(pids))
 
 
-def _destinations(known_ports: frozenset[int]) -> set[Destination]:
-    """Return where the programs of this node are connected to. For a Unix socket, only macOS tells that."""
+def _destinations(known_ports: frozenset[int]) -> Iterator[Destination]:
+    """Yield where the programs of this node are connected to. For a Unix socket, only macOS tells that."""
     pids = descendants(os.getpid())
-    tcp = [(local.port, remote, state) for local, remote, state in _sockets(pids, "tcp") if isinstance(local, Address)]
-    served_ports = known_ports | {port for port, _, state in tcp if state == psutil.CONN_LISTEN}
-    remotes = {remote for port, remote, state in tcp if state == psutil.CONN_ESTABLISHED and port not in served_ports}
-    return remotes | {remote for local, remote, _ in _sockets(pids, "unix") if remote and not local}
+    connections = list(connections_of(pids))
+    served_ports = known_ports | {each.local_port for each in connections if each.status == psutil.CONN_LISTEN}
+    for each in connections:
+        if each.status == psutil.CONN_ESTABLISHED and each.local_port not in served_ports:
+            yield Address(each.remote_host, each.remote_port)
+    yield from (remote for local, remote in _unix_sockets(pids) if remote and not local)
 
 
-def _sockets(pids: Iterable[int], kind: Literal["tcp", "unix"]) -> Iterator[tuple[Destination, Destination, str]]:
-    """Yield the local address, the remote one and the state of each stream socket. A missing address is ""."""
+def _unix_sockets(pids: Iterable[int]) -> Iterator[tuple[str, str]]:
+    """Yield the local and the remote name of each. A missing one is ""."""
     for pid in pids:
         with suppress(psutil.Error, OSError):
             process = psutil.Process(pid)
-            for each in process.net_connections(kind):
-                if each.type == socket.SOCK_STREAM:
-                    yield _normalized(each.laddr, process), _normalized(each.raddr, process), each.status
+            for each in process.net_connections("unix"):
+                yield _real_name(str(each.laddr or ""), process.cwd()), _real_name(str(each.raddr or ""), process.cwd())
 
 
-def _normalized(address: tuple[str, int] | tuple[()] | str, process: psutil.Process) -> Destination:
-    if not address:
-        return ""
-    if isinstance(address, tuple):
-        return Address(address[0].removeprefix("::ffff:"), address[1])
-    return address if address.startswith("@") else os.path.realpath(os.path.join(process.cwd(), address))
+def _real_name(name: str, folder: str) -> str:
+    return name if name[:1] in ("", "@") else os.path.realpath(os.path.join(folder, name))

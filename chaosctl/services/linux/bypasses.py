@@ -7,16 +7,16 @@ Connections to other addresses are the concern of `adapter/guard.py`.
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import closing, suppress
+from contextlib import closing
 from itertools import count
 
-import psutil
 import trio
 
 from chaosctl.services.linux.carrier import RootPids, Run
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.process_tree import descendants
 from chaosctl.services.linux.socket_owners import SocketOwners
+from chaosctl.services.linux.tcp_table import connections_of
 
 POLL_S = 0.3
 MAX_POLL_S = 2.0
@@ -58,9 +58,5 @@ def _ask_processes(root_pids: RootPids) -> Iterator[set[tuple[str, int]]]:
     while True:
         previous_links, links = links, set()
         for node, root in root_pids().items():
-            for pid in (root, *descendants(root)):
-                with suppress(psutil.Error):
-                    links |= {
-                        (node, each.raddr[1]) for each in psutil.Process(pid).net_connections("tcp") if each.raddr
-                    }
+            links |= {(node, each.remote_port) for each in connections_of([root, *descendants(root)])}
         yield links - previous_links
