@@ -3,6 +3,7 @@
 import json
 import re
 import socket
+import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -14,7 +15,7 @@ from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.linux.connect_filter import can_filter
-from chaosctl.support.errors import RunError
+from chaosctl.support.errors import BadInput
 
 pytestmark = pytest.mark.processes
 needs_filter = pytest.mark.skipif(not can_filter(), reason="this machine cannot hold a connection back")
@@ -75,13 +76,17 @@ kept = [write(address) for address in (own.getsockname(), "own.socket", "linked.
 socket.create_server("stale.socket", family=socket.AF_UNIX).close()
 assert all(socket.socket(socket.AF_UNIX).connect_ex(name) for name in ("stale.socket", "missing.socket"))
 assert socket.socket().connect_ex(("127.0.0.1", 1))
-socket.socket(type=socket.SOCK_DGRAM).connect_ex(("192.0.2.1", 80))
+socket.socket(type=socket.SOCK_DGRAM).connect_ex(("203.0.113.1", 80))
 """
 
 
-def notes_of_run(moment, action, *overrides):
+def write_files(action):
     for name, text in {"orders": "", "app.py": PROGRAM, "action.py": action, "real.toml": EXPERIMENT}.items():
         Path(name).write_text(text)
+
+
+def notes_of_run(moment, action, *overrides):
+    write_files(action)
     overrides = (f"system.environment.MOMENT={moment}", *overrides)
     plan = load_plan(Path("real.toml").absolute(), seed=1, overrides=overrides, simulate=False)
     return "\n".join(untested_notes(run_one(plan, Path.cwd() / "results", simulate=False).recording))
@@ -110,12 +115,12 @@ def server():
         ("child", "127.0.0.1"),
         pytest.param("migration", "127.0.0.2", marks=pytest.mark.thorough),
         pytest.param("seed", "::ffff:127.0.0.1", marks=pytest.mark.thorough),
-        pytest.param("start", "192.0.2.1", marks=pytest.mark.thorough),
+        pytest.param("start", "203.0.113.1", marks=pytest.mark.thorough),
     ],
 )
 def test_a_short_connection_stops_the_run_before_its_first_byte(server, moment, host):
     port = server.getsockname()[1]
-    with pytest.raises(RunError, match=rf"api tried to reach \S+:{port},"):
+    with pytest.raises(BadInput, match=rf"api tried to reach \S+:{port},"):
         notes_of_run(moment, f"write({host, port}).close()")
     assert received(server) == b""
 
@@ -124,7 +129,7 @@ def test_a_short_connection_stops_the_run_before_its_first_byte(server, moment, 
 @pytest.mark.thorough
 def test_a_unix_socket_is_reached_only_after_following_the_advice():
     with socket.create_server("real.socket", family=socket.AF_UNIX) as server:
-        with pytest.raises(RunError) as stop:
+        with pytest.raises(BadInput) as stop:
             notes_of_run("start", "write('real.socket')")
         assert received(server) == b""
 
@@ -136,8 +141,20 @@ def test_a_unix_socket_is_reached_only_after_following_the_advice():
 @pytest.mark.thorough
 def test_a_lasting_connection_stops_the_run_on_any_machine(server):
     port = server.getsockname()[1]
-    with pytest.raises(RunError, match=f"127.0.0.1:{port}, outside the experiment"):
+    with pytest.raises(BadInput, match=f"127.0.0.1:{port}, outside the experiment"):
         notes_of_run("start", f"kept = write(('127.0.0.1', {port})); time.sleep(600)")
+
+
+@pytest.mark.thorough
+def test_a_search_stops_if_only_a_fault_leads_to_the_server(server):
+    port = server.getsockname()[1]
+    write_files(f"if os.path.getsize('orders'): kept = write(('127.0.0.1', {port})); time.sleep(600)")
+    arguments = ["explore", "real.toml", "--workers", "1", "--set", "system.environment.MOMENT=start"]
+
+    search = subprocess.run([sys.executable, "-m", "chaosctl", *arguments], capture_output=True, text=True, check=False)
+
+    assert search.returncode == BadInput.exit_code, search.stdout + search.stderr
+    assert f'allow = ["127.0.0.1:{port}"]' in search.stderr
 
 
 @pytest.mark.thorough

@@ -26,7 +26,7 @@ from chaosctl.runner.cluster.router import Envelope
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.workloads.script import Script
-from chaosctl.support.errors import RunError
+from chaosctl.support.errors import BadInput
 from chaosctl.support.text import escape_controls
 
 MAX_QUOTED_BYTES = 200
@@ -146,7 +146,7 @@ class NodeListener:
     def _on_connection(self, node: str, report: ConnectionReport) -> None:
         self._connection_reports.add(report)
         if report.effect == "stop":
-            raise RunError(escape_controls(report.why))
+            raise BadInput(escape_controls(report.why))
         if report.effect == "gap":
             self._journal.event(UnlabelledTraffic, node=node, dest=report.address, why=report.why)
         else:

@@ -149,12 +149,13 @@ class Searcher:
             self._workers.append(worker)
         self._earlier_count = len(self._results())
         record.why_not_repeated = ""
+        self._bad_input: Failed | None = None  # That a trial has shown, such as the address of a real server.
 
     def run(self, interruption: threading.Event) -> None:
         """Raises the error of an instance if the application fails without faults, or if all instances are lost."""
         self._progress.say("Starting the application, and watching it without faults.")
         try:
-            while not interruption.is_set() and self._take_turn():
+            while not interruption.is_set() and not self._bad_input and self._take_turn():
                 self._handle_reports()
         finally:
             self.record.is_interrupted = interruption.is_set()
@@ -167,6 +168,8 @@ class Searcher:
 
     def _conclude(self) -> None:
         self._update_record()
+        if self._bad_input:
+            raise self._bad_input.as_exception()
         if self.record.is_interrupted:
             _mark_interrupted(self.record)
             return
@@ -326,6 +329,8 @@ class Searcher:
             self._progress.say(self._status())
 
     def _saw_end(self, worker: _Worker, ended: Ended) -> None:
+        if worker.is_warm and ended.failure and ended.failure.exit_code == BadInput.exit_code:
+            self._bad_input = ended.failure
         reported_count, warm_up = len(worker.done), worker.up and worker.up.warm_up
         if ended.failure or (warm_up and warm_up.needs_last_readings):
             self._keep_recorded(worker)

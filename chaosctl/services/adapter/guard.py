@@ -101,8 +101,8 @@ class Guard:
         def watch_or_abort() -> None:
             try:
                 watch()
-            except Exception as error:
-                abort(f"cannot check the connections of the program: {error!r}")
+            finally:  # Only an error ends it. The programs would hang, or go unwatched.
+                abort(f"cannot check the connections of the program: {sys.exception()!r}")
 
         threading.Thread(target=watch_or_abort, daemon=True).start()
 
