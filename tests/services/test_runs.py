@@ -270,6 +270,7 @@ http.server.BaseHTTPRequestHandler.do_POST = install
 
 
 @pytest.mark.thorough
+@pytest.mark.linux
 def test_the_setup_runs_once_and_outlasts_a_power_cut(run_example, tmp_path):
     log = tmp_path / "log"
     (tmp_path / "store.py").write_text(INSTALLED_STORE + WRAPPING_STORE)

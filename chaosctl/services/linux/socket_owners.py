@@ -11,6 +11,7 @@ import os
 import socket
 import struct
 import sys
+import time
 from collections.abc import Iterator, Set
 from contextlib import suppress
 
@@ -25,6 +26,9 @@ from chaosctl.services.linux.tcp_table import connections_of, is_established
 
 MAX_RECENT_PIDS = 100
 """Few processes open most connections, so those that did recently are searched first."""
+
+MAX_LIST_AGE_S = 1.0
+"""On macOS, one list of a process's connections serves a whole burst of them. No port comes round again so soon."""
 
 ANY_STATE_MASK = 0xFFFFFFFF
 
@@ -42,6 +46,7 @@ class SocketOwners:
         if sys.platform == "linux":
             self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
         self._recent_pids: list[int] = []
+        self._listed: dict[tuple[int, int], tuple[int, float]] = {}  # The process and the time, by the two ports.
 
     def close(self) -> None:
         if self._kernel:
@@ -84,11 +89,18 @@ class SocketOwners:
         return nodes
 
     def _node_by_ports(self, client_port: int, own_port: int) -> str | None:
-        for pid in self._candidate_pids():
-            if any((each.local_port, each.remote_port) == (client_port, own_port) for each in connections_of([pid])):
-                self._remember(pid)
-                nodes_of_orphan = (node for node, root in self._root_pids().items() if pid in descendants(root))
-                return self._node_of_process(pid) or next(nodes_of_orphan, None)
+        oldest_s = time.monotonic() - MAX_LIST_AGE_S
+        self._listed = listed = {ports: entry for ports, entry in self._listed.items() if entry[1] > oldest_s}
+        searched: set[int] = set()
+        candidates = (pid for pid in self._candidate_pids() if pid not in searched)
+        while (client_port, own_port) not in listed and (pid := next(candidates, 0)):
+            searched.add(pid)
+            listed |= {(each.local_port, each.remote_port): (pid, time.monotonic()) for each in connections_of([pid])}
+        if (client_port, own_port) in listed:
+            pid, _time_s = listed.pop((client_port, own_port))
+            self._remember(pid)
+            nodes_of_orphan = (node for node, root in self._root_pids().items() if pid in descendants(root))
+            return self._node_of_process(pid) or next(nodes_of_orphan, None)
         if is_established(own_port, client_port):
             return None
         raise LookupError(f"the connection from port {client_port} is closed")

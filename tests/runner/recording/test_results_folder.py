@@ -115,4 +115,4 @@ def measure_peak_bytes(program, text):
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     assert process.returncode == ExitCode.PASSED
-    return usage.ru_maxrss * 1024  # Linux counts in KiB.
+    return usage.ru_maxrss * (1024 if os.uname().sysname == "Linux" else 1)  # Linux counts in KiB.

@@ -71,6 +71,7 @@ def test_no_sample_is_taken_while_migrations_run_in_the_background():
     assert {change.table for event in samples for change in event.sample.changes} == {"accounts"}
 
 
+@pytest.mark.linux
 def test_a_silenced_replica_is_restarted_before_the_next_trial():
     recording = run("", ['kind = "half-open"', RESET])
     first, second = events_of(recording, TrialEnded)
