@@ -7,13 +7,16 @@ connections of each process. On Linux, that would be far slower, and would not s
 The TCP proxy needs this to apply the right faults: a partition between n1 and n2 must not stop a connection from n3.
 """
 
+import math
 import os
 import socket
 import struct
 import sys
-import time
 from collections.abc import Iterator, Set
 from contextlib import suppress
+
+import psutil
+import trio
 
 from chaosctl.services.linux import netlink
 from chaosctl.services.linux.addresses import Address
@@ -22,13 +25,13 @@ from chaosctl.services.linux.carrier import RootPids
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
 from chaosctl.services.linux.process_tree import descendants, parent_of
-from chaosctl.services.linux.tcp_table import connections_of, is_established
+from chaosctl.services.linux.tcp_table import connections_of
 
 MAX_RECENT_PIDS = 100
 """Few processes open most connections, so those that did recently are searched first."""
 
-MAX_LIST_AGE_S = 1.0
-"""On macOS, one list of a process's connections serves a whole burst of them. No port comes round again so soon."""
+REST_FACTOR = 1.5
+"""A search with psutil and the rest after it take this many times as long as the search."""
 
 ANY_STATE_MASK = 0xFFFFFFFF
 
@@ -46,19 +49,22 @@ class SocketOwners:
         if sys.platform == "linux":
             self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
         self._recent_pids: list[int] = []
-        self._listed: dict[tuple[int, int], tuple[int, float]] = {}  # The process and the time, by the two ports.
+        # Without netlink, a *survey* lists the connections of one process after the other, as far as needed.
+        self._survey: Iterator[tuple[tuple[int, int], int]] = iter(())
+        self._pid_by_ports: dict[tuple[int, int], int] = {}
+        self._survey_start_s = self._rest_until_s = -math.inf
 
     def close(self) -> None:
         if self._kernel:
             self._kernel.close()
 
-    def node_of(self, client: Address, server: Address) -> str | None:
+    async def node_of(self, client: Address, server: Address) -> str | None:
         """Return the node that owns the client's socket, or None if another program does.
 
         Blocks for milliseconds. Raises LookupError if the socket is already closed.
         """
         if self._kernel is None:
-            return self._node_by_ports(client.port, server.port)
+            return await self._node_by_ports((client.port, server.port))
         inode = _client_inode(self._kernel, client, server)
         node = self.nodes_by_inode({inode}).get(inode)
         if node is None:
@@ -88,22 +94,32 @@ class SocketOwners:
                     return nodes
         return nodes
 
-    def _node_by_ports(self, client_port: int, own_port: int) -> str | None:
-        oldest_s = time.monotonic() - MAX_LIST_AGE_S
-        self._listed = listed = {ports: entry for ports, entry in self._listed.items() if entry[1] > oldest_s}
-        searched: set[int] = set()
-        candidates = (pid for pid in self._candidate_pids() if pid not in searched)
-        while (client_port, own_port) not in listed and (pid := next(candidates, 0)):
-            searched.add(pid)
-            listed |= {(each.local_port, each.remote_port): (pid, time.monotonic()) for each in connections_of([pid])}
-        if (client_port, own_port) in listed:
-            pid, _time_s = listed.pop((client_port, own_port))
-            self._remember(pid)
-            nodes_of_orphan = (node for node, root in self._root_pids().items() if pid in descendants(root))
-            return self._node_of_process(pid) or next(nodes_of_orphan, None)
-        if is_established(own_port, client_port):
+    async def _node_by_ports(self, ports: tuple[int, int]) -> str | None:
+        """Connections that arrive in the rest after a search share the next survey. Otherwise a backlog only grows."""
+        arrival_s = trio.current_time()
+        await trio.sleep_until(self._rest_until_s)
+        start_s = trio.current_time()
+        if self._survey_start_s < arrival_s:
+            self._survey, self._pid_by_ports, self._survey_start_s = self._list_clients(), {}, start_s
+        while ports not in self._pid_by_ports and (entry := next(self._survey, None)):
+            self._pid_by_ports.setdefault(*entry)
+        self._rest_until_s = max(self._rest_until_s, start_s) + REST_FACTOR * (trio.current_time() - start_s)
+        if not (pid := self._pid_by_ports[ports]):  # A KeyError is a LookupError.
             return None
-        raise LookupError(f"the connection from port {client_port} is closed")
+        self._remember(pid)
+        nodes_of_orphan = (node for node, root in self._root_pids().items() if pid in descendants(root))
+        return self._node_of_process(pid) or next(nodes_of_orphan, None)
+
+    def _list_clients(self) -> Iterator[tuple[tuple[int, int], int]]:
+        """Yield the ports and the process of the nodes' connections. Then all that are open at our end, with pid 0."""
+        searched = set()
+        for pid in self._candidate_pids():
+            if pid not in searched:
+                searched.add(pid)
+                yield from (((each.local_port, each.remote_port), pid) for each in connections_of([pid]))
+        for each in connections_of([os.getpid()]):
+            if each.status == psutil.CONN_ESTABLISHED:
+                yield (each.remote_port, each.local_port), 0
 
     def _remember(self, pid: int) -> None:
         """Move a process to the front of those that are searched first."""

@@ -135,12 +135,12 @@ class TcpProxy(Carrier):
             proxy_address = Address(*client.socket.getsockname())
             # This blocks the event loop for a few milliseconds. A thread would avoid that, but on a busy machine it
             # takes so long that clients time out.
-            node = owners.node_of(client_address, proxy_address)
+            node = await owners.node_of(client_address, proxy_address)
             # The sender may be a node that is being killed. Its process lists no files any more, but its sockets stay
             # open for a moment. After the wait they are closed, and `node_of` raises.
             if node is None:
                 await trio.sleep(MAX_EXIT_S)
-                node = owners.node_of(client_address, proxy_address)
+                node = await owners.node_of(client_address, proxy_address)
         except (LookupError, OSError):  # It is closed or reset already.
             other_nodes = [other for other in self._nodes if other != port.node]
             return other_nodes or [port.node]

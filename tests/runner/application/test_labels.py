@@ -16,6 +16,7 @@ from chaosctl.analysis.verdict.coverage import coverage_gaps
 from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.planning import load_plan
+from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.linux.connect_filter import can_filter
 from chaosctl.support.units import NS_PER_MS
 
@@ -140,7 +141,7 @@ def test_the_log_has_labels_but_no_bodies(aimed_run):
     assert {row.type for row in between_services if not row.is_answer} == {"POST /reserve", "POST /pay"}
     assert not any(row.body for row in between_services)
     # The crash may close a connection that the proxy has not accepted yet, so that its sender is unknown.
-    assert [note for note in untested_notes(aimed_run.recording) if "hung up" not in note] == []
+    assert {note for note in untested_notes(aimed_run.recording) if "hung up" not in note} <= {UNGUARDED.template}
 
 
 @pytest.mark.parametrize(("fault", "nth"), [("second", 2), ("fourth", 4)])
