@@ -204,7 +204,7 @@ def _answers_from_outside(destination: Destination) -> bool:
         with socket.socket(socket.AF_UNIX) as probe:
             probe.settimeout(PROBE_TIMEOUT_S)
             probe.connect(_short_name(destination))
-            pid = None
+            pid = 0
             if sys.platform == "linux":
                 (pid,) = struct.unpack("i", probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 4))
             return pid not in _pids_of_all_nodes()
