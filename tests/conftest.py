@@ -28,6 +28,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
+from chaosctl.support import garbage_collector
 from chaosctl.support.user_code import UserCode
 
 # A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
@@ -69,6 +70,16 @@ verdict = "pass"
 
 def pytest_report_header() -> list[str]:
     return [f"sample of experiments on processes: CHAOSCTL_ROTATION={ROTATION}"] if IS_FULL else []
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Collect the tests without the garbage collector, which would take a fifth of the time and free little."""
+    with garbage_collector.paused():
+        try:
+            return (yield)
+        finally:
+            gc.freeze()
 
 
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in a hook of its own.
