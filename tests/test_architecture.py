@@ -16,6 +16,7 @@ from chaosctl.node.calls import AnsweredEarly
 from chaosctl.node.vocabulary import event_names
 from chaosctl.node.wire import tag_of
 from chaosctl.patterns import load_pattern
+from chaosctl.support import garbage_collector
 from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, text_of
 
 ROOT = Path(__file__).parent.parent
@@ -43,13 +44,19 @@ MAX_BROAD_EXCEPTS = 6
 @cache
 def parse_modules() -> dict[Path, ast.Module]:
     """Return every module of chaosctl, parsed."""
-    return {path: ast.parse(path.read_text(encoding="utf-8")) for path in sorted(SOURCE.rglob("*.py"))}
+    with garbage_collector.paused():
+        return {path: ast.parse(path.read_text(encoding="utf-8")) for path in sorted(SOURCE.rglob("*.py"))}
+
+
+@cache
+def nodes_in(tree: ast.Module) -> list[ast.AST]:
+    return list(ast.walk(tree))
 
 
 def nodes_of_type(*types: type[ast.AST]) -> Iterator[tuple[Path, ast.AST]]:
     """Yield every syntax node of these types in chaosctl, with its file."""
     for path, tree in parse_modules().items():
-        for node in ast.walk(tree):
+        for node in nodes_in(tree):
             if isinstance(node, types):
                 yield path, node
 
@@ -62,7 +69,7 @@ def module_name(path: Path) -> str:
 def imported_names(tree: ast.Module) -> set[str]:
     """Return the full name of everything that a module imports: `from a.b import c` gives "a.b.c"."""
     names = set()
-    for node in ast.walk(tree):
+    for node in nodes_in(tree):
         if isinstance(node, ast.Import):
             names |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom):

@@ -251,7 +251,7 @@ def test_gitlab_job_finds_its_junit_file(checkout):
         for command in [*job["script"], *job["after_script"]]:
             if command not in NOT_RUN:
                 is_run = command.startswith("chaosctl run")  # Any run will do: a quick one.
-                words = ["run", "--simulate", "bully/leader-crash"] if is_run else shlex.split(command)[1:]
+                words = ["run", "--simulate", "paxos/no-fault"] if is_run else shlex.split(command)[1:]
                 assert CliRunner().invoke(app, words).exit_code == 0
         assert list(checkout.glob(job["artifacts"]["reports"]["junit"]))
 
@@ -290,7 +290,7 @@ def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
 
 
 def test_the_reference_explains_a_key_once():
-    lines = write_reference.reference().splitlines()
+    lines = (DOCS / "reference.md").read_text("utf-8").splitlines()
     explanations = [line for line in lines if line.startswith(("| `", "- `")) and len(line) > 80]
     assert [line for line in explanations if explanations.count(line) > 1] == []
 

@@ -9,7 +9,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
-from tests.conftest import plan_of
+from tests.conftest import SHORT_PAXOS, plan_of
 
 HEAD = 'name = "x"\nduration = "2s"\n[system]\n'
 FAULT = 'pattern = "raft"\n[[faults]]\nat = "1s"\n'
@@ -62,6 +62,6 @@ def test_count_of_a_role_gets_the_list_of_its_nodes(table, pattern, key, count, 
 
 @pytest.mark.parametrize("name", ["脑裂", "выборы-2", "चुनाव"])
 def test_name_in_any_script_names_its_results(name, tmp_path):
-    folder = run_one(plan_of(HEAD.replace('"x"', f'"{name}"') + 'pattern = "single"'), tmp_path, simulate=True).folder
+    folder = run_one(plan_of(SHORT_PAXOS.replace("ask", name)), tmp_path, simulate=True).folder
     assert folder.parent == tmp_path / name
     assert [found.resolve() for found in find_runs([name], tmp_path)] == [folder]

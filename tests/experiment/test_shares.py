@@ -40,7 +40,11 @@ faults = [{ kind = "reset", at = "1s", duration = "1s", probability = SHARE }]
 def test_a_percentage_equals_its_number(text):
     with_number, with_percentage = (text.replace("SHARE", share) for share in ("0.007", '"0.7%"'))
     assert dump(load(with_percentage, catalogue())) == dump(load(with_number, catalogue()))
-    jsonschema.validate(tomli.loads(with_percentage), schema(catalogue()))
+    jsonschema.Draft202012Validator(schema(catalogue())).validate(tomli.loads(with_percentage))
+
+
+def test_the_schema_is_a_valid_json_schema():
+    jsonschema.Draft202012Validator.check_schema(schema(catalogue()))
 
 
 @pytest.mark.parametrize(

@@ -156,6 +156,8 @@ def test_final_restart_ignores_armed_points(simulate: Any) -> None:
         duration = "500ms"
         [system]
         pattern = "two-phase-commit"
+        [workload]
+        rate = 20
         [[faults]]
         kind = "crash"
         target = "n1"

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from functools import cache
 
 import msgspec
 import pytest
@@ -47,14 +48,18 @@ def store(tmp_path):
     return store_run
 
 
-@pytest.fixture
-def simulated(tmp_path):
-    """Return a function that simulates an experiment, given as TOML or by name, and reads its folder as reports do."""
+@pytest.fixture(scope="session")
+def simulated(tmp_path_factory):
+    """Return a function that simulates an experiment, given as TOML or by name, and reads its folder as reports do.
 
-    def run(experiment: str) -> StoredRun:
-        return read_run(run_one(plan_of(text_of(experiment)), tmp_path, simulate=True).folder)
+    Tests of the same experiment share the folder, so they must not change it.
+    """
 
-    return run
+    @cache
+    def folder_of(experiment: str):
+        return run_one(plan_of(text_of(experiment)), tmp_path_factory.mktemp("simulated"), simulate=True).folder
+
+    return lambda experiment: read_run(folder_of(experiment))
 
 
 @pytest.fixture(scope="session")

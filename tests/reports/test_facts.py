@@ -268,8 +268,8 @@ def test_loss_of_the_network_is_listed(tmp_path):
     assert any(line.startswith("[network] loses") for line in lines)
 
 
-def test_chart_of_operations_rings_each_lost_write(tmp_path):
-    run = read_run(simulate_into(tmp_path, "split-brain/two-three-both-serve"))
+def test_chart_of_operations_rings_each_lost_write(simulated):
+    run = simulated("split-brain/two-three-both-serve")
     rings = re.search('<g class="points lost">(.*?)</g>', page.render(run), re.DOTALL)[1]
     assert len(re.findall(r"sent (?:deposit|withdraw).*?: ok", rings)) == run.metrics.value("lost-writes") > 0
 

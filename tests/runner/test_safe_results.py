@@ -172,7 +172,9 @@ def test_a_log_is_masked_however_the_secret_is_encoded_and_split(leak):
 def simulated(tmp_path_factory):
     """A folder with the experiment a.toml and the results of one simulation of it."""
     folder = tmp_path_factory.mktemp("simulated")
-    (folder / "a.toml").write_text('name = "a"\nduration = "100ms"\nsystem = { pattern = "single", nodes = 1 }')
+    (folder / "a.toml").write_text(
+        'name = "a"\nduration = "100ms"\nsystem = { pattern = "single", nodes = 1 }\nworkload.rate = 50'
+    )
     run_command("run", "--simulate", "-q", str(folder / "a.toml"), "--results", str(folder / "results"))
     return folder
 

@@ -6,6 +6,7 @@ written by hand. The others save a real one for a short experiment, and edit it 
 
 import json
 import re
+import shutil
 from random import Random
 
 import pytest
@@ -179,11 +180,19 @@ def test_one_failed_check_is_worse_but_one_missed_threshold_is_not(violated, wor
     assert [change.is_worse for change in find_changes(make_baseline(), now, tolerance=None)] == [worse]
 
 
-@pytest.fixture
-def chaosctl(tmp_path):
-    """Return a function that runs a command on ask.toml, a short experiment."""
-    file = tmp_path / "ask.toml"
+@pytest.fixture(scope="module")
+def saved(tmp_path_factory):
+    """A folder with ask.toml, a short experiment, and its baseline."""
+    file = tmp_path_factory.mktemp("saved") / "ask.toml"
     file.write_text(SHORT_PAXOS)
+    assert CliRunner().invoke(app, ["report", str(file), "--save-baseline"]).exit_code == 0
+    return file.parent
+
+
+@pytest.fixture
+def chaosctl(saved, tmp_path):
+    """Return a function that runs a command on the experiment in a copy of `saved`."""
+    file = shutil.copytree(saved, tmp_path, dirs_exist_ok=True) / "ask.toml"
 
     def invoke(command, *options):
         arguments = [command, str(file), *options]
@@ -195,7 +204,6 @@ def chaosctl(tmp_path):
 
 
 def test_unchanged_code_is_not_worse(chaosctl):
-    assert chaosctl("report", "--save-baseline").exit_code == 0
 
     result = chaosctl("run", "--simulate", "--quiet", "--baseline")
 
@@ -204,7 +212,6 @@ def test_unchanged_code_is_not_worse(chaosctl):
 
 
 def test_regression_exits_1(chaosctl, tmp_path):
-    assert chaosctl("report", "--save-baseline").exit_code == 0
     file = tmp_path / "ask.baseline.json"
     content = json.loads(file.read_text())
     content["metrics"]["latency-p50/all"] = [value / 2 for value in content["metrics"]["latency-p50/all"]]
@@ -220,8 +227,9 @@ def test_regression_exits_1(chaosctl, tmp_path):
 @pytest.mark.parametrize("kind", ["missing", "experiment", "format", "garbage"])
 def test_missing_or_invalid_baseline_exits_2(kind, chaosctl, tmp_path):
     file = tmp_path / "ask.baseline.json"
-    if kind != "missing":
-        assert chaosctl("report", "--save-baseline").exit_code == 0
+    if kind == "missing":
+        file.unlink()
+    else:
         content = json.loads(file.read_text())
         wrong = {"experiment": 'duration = "1s"', "format": 1}
         file.write_text("{" if kind == "garbage" else json.dumps(content | {kind: wrong[kind]}))
@@ -250,7 +258,6 @@ def test_most_patterns_have_a_baseline():
 
 @pytest.mark.parametrize("command", ["run --simulate", "sweep --seeds 1 --workers 1"])
 def test_all_outputs_agree_on_a_regression(command, chaosctl, tmp_path, monkeypatch):
-    assert chaosctl("report", "--save-baseline").exit_code == 0
     file = tmp_path / "ask.baseline.json"
     content = json.loads(file.read_text())
     latencies = [name for name in content["metrics"] if name.startswith("latency-p50/")]
@@ -295,7 +302,6 @@ def assert_stored_run_reports_the_regression(tmp_path, stdout, sentence):
 
 
 def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
-    assert chaosctl("report", "--save-baseline").exit_code == 0
     file = tmp_path / "ask.baseline.json"
     file.write_text(file.read_text().replace("throughput/all", "mine.py/all"))
 
@@ -306,16 +312,14 @@ def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
     assert "the baseline has no value: throughput." in " ".join(result.stdout.split())
 
 
-def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):
-    assert chaosctl("report", "--save-baseline").exit_code == 0
-    lines = [line.strip(" ,") for line in (tmp_path / "ask.baseline.json").read_text().splitlines()]
+def test_a_baseline_has_one_line_per_seed_and_metric(saved):
+    lines = [line.strip(" ,") for line in (saved / "ask.baseline.json").read_text().splitlines()]
     assert len([json.loads(line) for line in lines if '"as_expected"' in line]) == SEED_COUNT
     (latency,) = (line for line in lines if line.startswith('"latency-p50/all"'))
     assert len(json.loads(latency.partition(":")[2])) == SEED_COUNT
 
 
 def test_a_changed_system_is_compared_and_named(chaosctl):
-    assert chaosctl("report", "--save-baseline").exit_code == 0
 
     result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", "system.nodes=5")
 
@@ -326,7 +330,6 @@ def test_a_changed_system_is_compared_and_named(chaosctl):
 
 
 def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
-    assert chaosctl("report", "--save-baseline").exit_code == 0
     assert chaosctl("sweep", "--seeds", "1", "--workers", "1", "--baseline", "--set", "grace=60ms").exit_code == 4
     crash = 'faults=[{kind="crash", target="n3", at="10ms", restart_after="10ms"}]'
     for edit in (crash, "network.latency=2ms", "workload.rate=60", "disk.sync=1ms", "duration=400ms"):
@@ -346,7 +349,6 @@ def test_a_failed_run_is_printed_before_more_seeds_run(chaosctl, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt
 
-    assert chaosctl("report", "--save-baseline").exit_code == 0
     monkeypatch.setattr("chaosctl.cli.baselines.compare_with", interrupt)
     impossible = 'expect.thresholds=[{metric="throughput", min=1000}]'
 

@@ -6,17 +6,20 @@ from tests.analysis.metrics.run_builder import RunBuilder
 
 NOBODY_SWITCHES = """
 name = "nobody-switches"
-duration = "4s"
+duration = "2s"
+grace = "1s"
 seed = 3
 system = {{ pattern = "leader-workers", nodes = 5, options = {{ standby = "cold", switch = "manual" }} }}
 workload = {{ rate = 50 }}
-faults = [{{ target = "leader", at = "3s", {fault} }}]
-expect = {{ thresholds = [{{ metric = "{metric}", max = "{most}" }}] }}
+faults = [{{ target = "leader", at = "1s", {fault} }}]
+expect.thresholds = [
+    {{ metric = "longest-unavailability", max = "{most}" }},
+    {{ metric = "takeover-time", max = "{most}" }},
+]
 """
-"""The leader fails at 3 s, and no node takes over. So every time is about 1 s if it is back at 4 s."""
+"""The leader fails at 1 s, and no node takes over. So every time is about 1 s if it is back at 2 s."""
 
 
-@pytest.mark.parametrize("metric", ["longest-unavailability", "takeover-time"])
 @pytest.mark.parametrize(
     ("fault", "most", "result"),
     [
@@ -29,15 +32,13 @@ expect = {{ thresholds = [{{ metric = "{metric}", max = "{most}" }}] }}
         ('kind = "crash", duration = "1s"', "1500ms", "pass"),
     ],
 )
-def test_only_an_end_in_the_file_lets_a_max_pass(simulate, metric, fault, most, result):
-    run = simulate(NOBODY_SWITCHES.format(fault=fault, metric=metric, most=most)).finished
-    assert [threshold.result for threshold in run.verdict.thresholds] == [result]
+def test_only_an_end_in_the_file_lets_a_max_pass(simulate, fault, most, result):
+    run = simulate(NOBODY_SWITCHES.format(fault=fault, most=most)).finished
+    assert [threshold.result for threshold in run.verdict.thresholds] == [result, result]
 
 
 def test_times_that_start_at_the_repair_are_exact(simulate):
-    metrics = simulate(
-        NOBODY_SWITCHES.format(fault='kind = "crash"', metric="recovery-time", most="1s")
-    ).finished.metrics
+    metrics = simulate(NOBODY_SWITCHES.format(fault='kind = "crash"', most="1s")).finished.metrics
     assert metrics.find("longest-unavailability", phase="faults").is_lower_bound
     assert not metrics.find("longest-unavailability", phase="after").is_lower_bound
     assert not metrics.find("recovery-time").is_lower_bound
@@ -66,6 +67,7 @@ def test_each_time_is_a_lower_bound_only_if_the_file_leaves_its_fault_open(simul
     run = simulate(f"""
         name = "open-fault"
         duration = "2500ms"
+        grace = "1s"
         seed = 1
         system = {{ {system} }}
         workload = {{ rate = 50 }}
@@ -80,6 +82,7 @@ def test_takeover_without_our_help_is_exact(simulate):
         duration = "3s"
         seed = 1
         system = { pattern = "raft-election", nodes = 5 }
+        workload = { rate = 50 }
         faults = [{ kind = "crash", target = "leader", at = "1s" }]
     """)
     for metric in ("detect-time", "takeover-time"):

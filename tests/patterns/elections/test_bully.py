@@ -29,12 +29,14 @@ def one_election(nodes: int, caller: int = 1, pause_ms: int = HEARTBEAT_MS + 20)
     return f"""
 name = "ordered"
 duration = "2s"
+grace = "100ms"
 [system]
 pattern = "bully"
 nodes = {nodes}
 options = {{ heartbeat = "{HEARTBEAT_MS}ms", suspect = "{HEARTBEAT_MS}ms", answer_timeout = "50ms" }}
 [workload]
 clients = 1
+rate = 10
 [[faults]]
 kind = "crash"
 target = "n{nodes}"
@@ -258,7 +260,7 @@ def test_worst_case_message_count_matches_the_paper(nodes, simulate):
 def test_simultaneous_elections_end_with_the_first_announcement(simulate):
     # All questions arrive before n5's announcement. A later one would start a new election.
     slow_links_from_n5 = 'network.links=[{from="n5", latency={distribution="constant", mean="2ms"}}]'
-    run = simulate("bully/no-fault", seed=1, overrides=[slow_links_from_n5])
+    run = simulate("bully/no-fault", seed=1, overrides=[slow_links_from_n5, "workload.rate=10"])
     n = 5
     asked = n * (n - 1) // 2  # Each node asks all higher nodes, and gets an answer from each.
     announced = 2 * (n - 1)  # The highest node announces itself to all, and again to each node that asks.

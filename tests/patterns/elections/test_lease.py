@@ -169,5 +169,5 @@ def test_fencing_token_rejects_the_write_of_a_crashed_holder(simulate):
 
 
 def test_successor_waits_for_the_lease_of_a_crashed_holder_to_run_out(simulate):
-    run = simulate("lease/holder-crash", seed=2)
+    run = simulate("lease/holder-crash", seed=2, overrides=["workload.rate=20"])
     assert run.metric("takeover-time") > 0.3

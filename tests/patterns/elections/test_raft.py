@@ -35,6 +35,8 @@ PLAIN = RaftOptions(pre_vote=False, check_quorum=False)
 FORCED_ELECTION = """
 name = "ordered"
 duration = "1s"
+grace = "100ms"
+settle = "100ms"
 [system]
 pattern = "raft-election"
 nodes = 5
@@ -269,7 +271,9 @@ def test_election_of_five_with_one_crashed_takes_four_requests_and_three_votes(s
 
 @pytest.mark.parametrize(("options", "per_voter"), [("pre_vote = true", 4), ("pre_vote = false", 2)])
 def test_uncontested_election_message_count(options, per_voter, simulate):
-    run = simulate("raft-election/no-fault", seed=1, overrides=[f"system.options.{options}"])
+    run = simulate(
+        "raft-election/no-fault", seed=1, overrides=[f"system.options.{options}", "duration=1s", "grace=100ms"]
+    )
     assert run.metric("messages-per-election") == per_voter * 4  # Four other voters.
 
 
@@ -281,8 +285,8 @@ def test_leader_with_a_minority_confirms_nothing_and_steps_down(simulate):
 
 
 def test_pre_vote_prevents_disruption_by_a_returning_follower(simulate):
-    assert simulate("raft-election/rejoin", seed=2).metric("elections") == 1
-    assert simulate("raft-election/rejoin-plain", seed=2).metric("elections") > 1
+    assert simulate("raft-election/rejoin", seed=2, overrides=["workload.rate=10"]).metric("elections") == 1
+    assert simulate("raft-election/rejoin-plain", seed=2, overrides=["workload.rate=10"]).metric("elections") > 1
 
 
 def test_leader_that_receives_nothing_blocks_clients_until_check_quorum(simulate):

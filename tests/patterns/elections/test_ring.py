@@ -30,6 +30,7 @@ nodes = 5
 options = { heartbeat = "400ms" }
 [workload]
 clients = 1
+rate = 10
 """
 
 
@@ -187,4 +188,4 @@ def test_side_with_a_minority_elects_and_refuses(simulate):
 
 
 def test_leader_that_returns_does_not_unseat_its_successor(simulate):
-    assert simulate("ring/leader-crash", seed=2).metric("elections") == 2
+    assert simulate("ring/leader-crash", seed=2, overrides=["workload.rate=10"]).metric("elections") == 2

@@ -221,6 +221,7 @@ def test_failure_without_a_fault_shows_only_the_operations_of_its_evidence(simul
 CRASH = """
 name = "crash"
 duration = "2s"
+grace = "300ms"
 system = {{ pattern = "{pattern}", nodes = 3 }}
 workload = {{ rate = 50 }}
 faults = [{{ kind = "crash", target = "n1", restart_after = "500ms", {when} }}]
@@ -255,6 +256,7 @@ def test_paxos_with_a_crash_shows_the_ballot_that_chose_the_value(simulated, whe
 PROPOSERS = """
 name = "proposers"
 duration = "100ms"
+grace = "50ms"
 seed = {seed}
 system = {{ pattern = "paxos", nodes = {nodes} }}
 workload = {{ clients = {nodes} }}
@@ -274,6 +276,7 @@ def test_paxos_shows_a_competing_ballot_and_every_ballot_that_a_row_names(simula
 BUSY_SHOP = """
 name = "busy-shop"
 duration = "900ms"
+grace = "300ms"
 system = { pattern = "orders", nodes = 3 }
 workload = { clients = 3 }
 faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "50ms", duration = "800ms" }]

@@ -263,7 +263,7 @@ def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
 
 @pytest.mark.parametrize(("rules", "code"), [("majority,none", ExitCode.PASSED), ("majority", ExitCode.REGRESSED)])
 def test_one_column_suffices_for_an_expected_failure(rules, code, tmp_path):
-    vary = ["--vary", f"system.options.rule={rules}", "--seeds", 1, "--results", tmp_path]
+    vary = ["--vary", f"system.options.rule={rules}", "--set", "workload.rate=30", "--seeds", 1, "--results", tmp_path]
     assert run_compare("split-brain/two-three-both-serve", *vary).exit_code == code
 
 
@@ -285,7 +285,17 @@ def test_broken_variant_is_expected_to_fail(tmp_path):
 
 
 def test_unchecked_property_is_not_shown_as_passed(tmp_path):
-    command = run_compare("eventual/partition", "cap/no-partition", "--seeds", 1, "--results", tmp_path, "--all")
+    command = run_compare(
+        "eventual/partition",
+        "cap/no-partition",
+        "--seeds",
+        1,
+        "--results",
+        tmp_path,
+        "--set",
+        "workload.rate=20",
+        "--all",
+    )
     [row] = [line.split() for line in command.stdout.splitlines() if line.split()[:1] == ["linearizable"]]
     assert row == ["linearizable", "-", "1"]
 

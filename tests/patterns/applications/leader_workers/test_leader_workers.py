@@ -56,6 +56,7 @@ COLD_STARTUP_S = 0.3 + 2 / 10  # `start_cost`, and two tasks at the `load_rate`.
 WORKER_AND_LEADER_CRASH_DURING_A_SYNC = """
 name = "unsynced-result"
 duration = "2s"
+grace = "1s"
 seed = 1
 faults = [
   { kind = "disk", mode = "slow", sync = "300ms", target = "n3", at = "500ms", duration = "600ms" },
