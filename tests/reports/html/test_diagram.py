@@ -5,10 +5,9 @@ import shlex
 from functools import partialmethod
 
 import pytest
-from selenium.webdriver import ActionChains
+from selenium import webdriver
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
-from selenium.webdriver.support.wait import WebDriverWait
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
@@ -16,6 +15,7 @@ from chaosctl.node.event import LOG_ENTRY
 from chaosctl.reports.html import log
 from chaosctl.reports.sequence.diagram import Diagram
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
@@ -40,7 +40,7 @@ def step_through(browser):
     """Press a key for each row, without a click first. Return the cells, and the marked ones, after each."""
     tables = []
     for _ in texts(browser):
-        ActionChains(browser, duration=0).send_keys(Keys.ARROW_RIGHT).perform()
+        webdriver.ActionChains(browser, duration=0).send_keys(Keys.ARROW_RIGHT).perform()
         tables.append(browser.execute_script(TABLE))
     return tables
 
@@ -49,8 +49,8 @@ def draw(browser, selector):
     """Click something that draws a part of the log, and return the words of its rows."""
     title = browser.find_element(By.CLASS_NAME, "title")
     before = title.text
-    ActionChains(browser, duration=0).click(browser.find_element(By.CSS_SELECTOR, selector)).perform()
-    WebDriverWait(browser, 60, poll_frequency=0.05).until(lambda _: title.text != before)
+    webdriver.ActionChains(browser, duration=0).click(browser.find_element(By.CSS_SELECTOR, selector)).perform()
+    wait_until(lambda: title.text != before)
     return texts(browser)
 
 

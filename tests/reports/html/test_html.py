@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from selenium import webdriver
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
-from selenium.webdriver.support.wait import WebDriverWait
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
@@ -20,6 +19,7 @@ from chaosctl.analysis.history.records import Operation
 from chaosctl.cli.report import report
 from tests.analysis.metrics.run_builder import RunBuilder, make_run_info
 from tests.reports.samples import failed_run
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
@@ -67,7 +67,7 @@ def test_node_output_is_escaped(open_page, store):
         store(builder, {"verdict": "fail", "why": INJECTION, "reasons": [INJECTION], "checks": {INJECTION: check}})
     )
     browser.find_element(By.CSS_SELECTOR, "[data-time]").click()
-    WebDriverWait(browser, 60).until(lambda _: browser.find_element(By.CLASS_NAME, "title").text)
+    wait_until(lambda: any(title.text for title in browser.find_elements(By.CLASS_NAME, "title")[:1]))
     assert INJECTION in browser.find_element(By.CLASS_NAME, "states").get_property("textContent")
     assert browser.title == "fail: by-hand"
     assert INJECTION in browser.find_element(By.CLASS_NAME, "reason").text

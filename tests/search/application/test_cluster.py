@@ -24,7 +24,6 @@ from tests.search.application.till import (
 )
 from tests.waiting import wait_until
 
-distributed = pytest.importorskip("distributed", reason="the extra `cluster` is not installed")
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
 
 SHORT_RUN = [
@@ -35,7 +34,7 @@ SHORT_RUN = [
 
 
 @pytest.fixture
-def cluster(monkeypatch):
+def cluster(distributed, monkeypatch):
     """Yield a cluster of two workers in the test's folder. A killed one does not come back."""
     Path(".temporary").mkdir()
     monkeypatch.setenv("TMPDIR", str(Path(".temporary").absolute()))

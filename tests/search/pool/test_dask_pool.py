@@ -19,12 +19,11 @@ from chaosctl.support.errors import BadInput
 from tests.conftest import text_of
 from tests.search.pool import jobs
 
-distributed = pytest.importorskip("distributed", reason="the extra `cluster` is not installed")
-pytestmark = [pytest.mark.processes, pytest.mark.thorough]
+pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.usefixtures("distributed")]
 
 
 @pytest.fixture(scope="module")
-def address():
+def address(distributed):
     """Start a cluster of two worker processes, and yield the address of its scheduler."""
     with distributed.LocalCluster(
         n_workers=2, threads_per_worker=1, processes=True, dashboard_address=None, silence_logs=50
@@ -68,7 +67,7 @@ def test_explore_and_compare_use_the_cluster(address, command, key, tmp_path, mo
     assert json.loads(remote.stdout)[key] == json.loads(local.stdout)[key]
 
 
-def test_scheduler_without_workers_is_bad_input(monkeypatch):
+def test_scheduler_without_workers_is_bad_input(distributed, monkeypatch):
     monkeypatch.setattr("chaosctl.search.pool.dask.WORKER_TIMEOUT_S", 0.2)
     with (
         distributed.LocalCluster(n_workers=0, dashboard_address=None) as empty,
