@@ -162,6 +162,13 @@ def pytest_runtest_call(item: pytest.Item):
         _disturbances.clear()
 
 
+def quick_first(quick_count: int, rows: Iterable[Any]) -> list[Any]:
+    """Return plain rows of a test's parameters: `make test` runs the first few, and CI all."""
+    rows = list(rows)
+    others = [row if isinstance(row, tuple) else (row,) for row in rows[quick_count:]]
+    return [*rows[:quick_count], *(pytest.param(*row, marks=pytest.mark.thorough) for row in others)]
+
+
 def is_as_expected(verdict: VerdictDocument, violates: Iterable[str] = ()) -> bool:
     """Return whether a run ended as its file expects. If only a busy machine prevented that, see `skip_at_end`."""
     return verdict.as_expected or (_could_delays_explain(verdict, violates) and skip_at_end(verdict.disturbance))

@@ -101,6 +101,7 @@ def test_missing_program_exits_3(program):
     assert "no such program: ./no-such-node" in result.stderr
 
 
+@pytest.mark.thorough
 def test_non_executable_program_is_an_input_error(program):
     (program.folder / "node.sh").write_text("#!/bin/sh\n")
     result = program.run("run", program.write(echo_experiment("correct", command=["./node.sh"])))
@@ -175,6 +176,7 @@ def test_command_paths_are_relative_to_the_experiment(program):
     assert program.run("run", "--quiet", "mine/it.toml").returncode == 0  # Now it lies in the current folder.
 
 
+@pytest.mark.thorough
 def test_a_script_without_an_interpreter_names_the_one_to_use(program):
     (program.folder / "node.py").write_text("pass")
     result = program.run("run", program.write(echo_experiment("correct", command=["./node.py"])))
@@ -182,6 +184,7 @@ def test_a_script_without_an_interpreter_names_the_one_to_use(program):
     assert "Put python3 before it" in result.stderr
 
 
+@pytest.mark.thorough
 def test_a_misspelt_script_gets_the_nearest_file(program):
     (program.folder / "node.py").write_text("pass")
     result = program.run("run", program.write(echo_experiment("correct", command=["python3", "nod.py"])))

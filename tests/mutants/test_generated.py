@@ -102,6 +102,7 @@ def test_unit_tests_of_the_judge_run_on_the_changed_copy():
     assert first_detection(MutationJob(mutant, seeds=0, schedules=0))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("schedule", "module", "function", "operator"),
     [

@@ -83,6 +83,7 @@ def steps_by_line_of_analysis(simulate, pattern: str, seconds: int) -> Counter[t
     return steps
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", CASES)
 def test_analysis_does_not_compare_each_operation_with_each_fault(pattern, simulate):
     """An hour has 360,000 operations and may have thousands of faults. Pairs of faults stay below MIN_CALLS here."""

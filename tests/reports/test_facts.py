@@ -22,7 +22,7 @@ from chaosctl.reports.html import page
 from chaosctl.reports.story import story_of
 from chaosctl.reports.terminal import full, screen
 from tests.analysis.metrics.run_builder import MS, RunBuilder
-from tests.conftest import EXPERIMENTS, HERE, plan_of, text_of
+from tests.conftest import EXPERIMENTS, HERE, plan_of, quick_first, text_of
 from tests.reports.test_story import PASS, REFUSED, add_workload
 from tests.services.backends.conftest import need
 
@@ -268,6 +268,7 @@ def test_loss_of_the_network_is_listed(tmp_path):
     assert any(line.startswith("[network] loses") for line in lines)
 
 
+@pytest.mark.thorough
 def test_chart_of_operations_rings_each_lost_write(simulated):
     run = simulated("split-brain/two-three-both-serve")
     rings = re.search('<g class="points lost">(.*?)</g>', page.render(run), re.DOTALL)[1]
@@ -431,7 +432,7 @@ def test_a_node_with_a_head_start_resumes_before_its_fault_ends(tmp_path):
     assert {"1200 n1 resumes", "1500 the isolation of n1 ends"} <= set(lines)
 
 
-@pytest.mark.parametrize("seed", [1, 3])
+@pytest.mark.parametrize("seed", quick_first(1, [1, 3]))
 def test_without_a_rate_a_client_that_hangs_shows_as_an_outage_of_its_node(simulated, seed):
     run = simulated(f"""
         seed = {seed}

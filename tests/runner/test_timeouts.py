@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
-from tests.conftest import plan_of
+from tests.conftest import plan_of, quick_first
 
 
 def on_slow_network(pattern):
@@ -54,7 +54,9 @@ def test_the_suggested_timeouts_work(simulate, tmp_path):
     assert simulate(text, overrides=suggested).verdict == "pass"
 
 
-@pytest.mark.parametrize(("latency", "timeout"), [("100ms", "150ms"), ("100ms", "300ms"), ("1ms", "3ms")])
+@pytest.mark.parametrize(
+    ("latency", "timeout"), quick_first(1, [("100ms", "150ms"), ("100ms", "300ms"), ("1ms", "3ms")])
+)
 def test_a_short_client_timeout_is_unknown_instead_of_a_failure(simulate, latency, timeout):
     """An operation takes at least two round trips, so none is answered in time."""
     text = on_slow_network("quorum-register")

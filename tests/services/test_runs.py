@@ -243,6 +243,7 @@ def test_a_rolling_restart_drops_requests_unless_the_service_finishes_them(run_e
     assert any(row.type == "info" for row in operations) == (name == "drops")
 
 
+@pytest.mark.thorough
 def test_a_service_that_ignores_sigterm_serves_until_it_is_killed(run_example, tmp_path):
     (tmp_path / "store.py").write_text(f"import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN){WRAPPING_STORE}")
     (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)

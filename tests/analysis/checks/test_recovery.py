@@ -5,6 +5,8 @@ The leader crashes 200 ms before the workload ends.
 
 import pytest
 
+from tests.conftest import quick_first
+
 LATE_LEADER_CRASH = """
 name = "late-crash"
 duration = "{duration}"
@@ -29,7 +31,7 @@ LONG_TIMEOUTS = {
 }
 
 
-@pytest.mark.parametrize("pattern", LONG_TIMEOUTS)
+@pytest.mark.parametrize("pattern", quick_first(1, LONG_TIMEOUTS))
 def test_long_timeouts_extend_the_time_to_recover(pattern, simulate):
     options = f"options = {{ {LONG_TIMEOUTS[pattern]} }}"
     text = LATE_LEADER_CRASH.format(duration="15s", at="14800ms", pattern=pattern, options=options)

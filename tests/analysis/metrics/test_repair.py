@@ -3,6 +3,7 @@
 import pytest
 
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.conftest import quick_first
 
 NOBODY_SWITCHES = """
 name = "nobody-switches"
@@ -49,18 +50,21 @@ SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'
 
 @pytest.mark.parametrize(
     ("metric", "system", "fault"),
-    [
-        ("longest-unavailability", 'pattern = "raft", nodes = 3', SPLIT),
-        ("convergence-time", 'pattern = "eventual", nodes = 3', SPLIT),
-        ("convergence-time", 'pattern = "outbox", nodes = 3', 'kind = "crash", target = "n2"'),
-        ("in-doubt-time", 'pattern = "two-phase-commit"', 'kind = "crash", target = "n1", when.event = "prepared"'),
-        ("latency-max", 'pattern = "single"', 'kind = "pause", target = "n1"'),
-        (
-            "dual-leader-time",
-            'pattern = "split-brain", nodes = 3, options.rule = "none"',
-            'kind = "partition", groups = [["leader"], ["rest"]]',
-        ),
-    ],
+    quick_first(
+        2,
+        [
+            ("longest-unavailability", 'pattern = "raft", nodes = 3', SPLIT),
+            ("convergence-time", 'pattern = "eventual", nodes = 3', SPLIT),
+            ("convergence-time", 'pattern = "outbox", nodes = 3', 'kind = "crash", target = "n2"'),
+            ("in-doubt-time", 'pattern = "two-phase-commit"', 'kind = "crash", target = "n1", when.event = "prepared"'),
+            ("latency-max", 'pattern = "single"', 'kind = "pause", target = "n1"'),
+            (
+                "dual-leader-time",
+                'pattern = "split-brain", nodes = 3, options.rule = "none"',
+                'kind = "partition", groups = [["leader"], ["rest"]]',
+            ),
+        ],
+    ),
 )
 @pytest.mark.parametrize("end", ["", ', duration = "1s"'])
 def test_each_time_is_a_lower_bound_only_if_the_file_leaves_its_fault_open(simulate, metric, system, fault, end):

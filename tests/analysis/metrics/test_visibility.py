@@ -235,6 +235,7 @@ def test_a_longer_lag_does_not_hide_a_write_that_never_arrives():
     ) == at_least(0.35)
 
 
+@pytest.mark.thorough
 def test_a_node_that_lacks_the_element_to_remove_has_answered(simulate):
     run = simulate("eventual/set-partition")
     assert run.metric("availability", f="remove") == 1

@@ -1,5 +1,7 @@
 """Clients that collide from start to end are no slow start, and no outage."""
 
+import pytest
+
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
@@ -17,6 +19,7 @@ faults = [{ kind = "delay", target = "n1", amount = "20ms", at = "1s" }]
 """
 
 
+@pytest.mark.thorough
 def test_lock_conflicts_are_steady_and_count_from_the_start(simulate):
     run = simulate(CONTENTION)
     demand = demand_of(run.finished.recording)

@@ -14,6 +14,7 @@ from chaosctl.reports.sequence.steps import Arrow, Rank
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.sequence.words import words_for
 from chaosctl.reports.symbols import ASCII, UNICODE
+from tests.conftest import quick_first
 from tests.reports.test_facts import BUILT_IN, Files
 
 
@@ -148,7 +149,7 @@ FIGURES = {
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 
 
-@pytest.mark.parametrize("name", FIGURES)
+@pytest.mark.parametrize("name", quick_first(5, FIGURES))
 def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
     lines = rows_as_text(simulated(name))
     remaining = iter(lines)
@@ -263,7 +264,7 @@ workload = {{ clients = {nodes} }}
 """
 
 
-@pytest.mark.parametrize(("nodes", "seed"), [(2, 1), (3, 1), (3, 2), (5, 1)])
+@pytest.mark.parametrize(("nodes", "seed"), quick_first(2, [(2, 1), (3, 1), (3, 2), (5, 1)]))
 def test_paxos_shows_a_competing_ballot_and_every_ballot_that_a_row_names(simulated, nodes, seed):
     run = simulated(PROPOSERS.format(nodes=nodes, seed=seed))
     text = " ".join(rows_as_text(run))
@@ -283,6 +284,7 @@ faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "50ms", durati
 """
 
 
+@pytest.mark.thorough
 def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simulated, monkeypatch):
     """Without a rate, something arrives in every instant in which a timer fires."""
     monkeypatch.setattr(threads, "MAX_ROWS", 4000)

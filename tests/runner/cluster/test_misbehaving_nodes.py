@@ -134,6 +134,7 @@ def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
     assert "n2 did not serve echo, although chaosctl waited" in run.finished.verdict.checks["progress"].why
 
 
+@pytest.mark.thorough
 def test_verbose_streams_the_stderr_of_nodes(program):
     file = program.write(echo_experiment("log", duration=f"{HANG_TIMEOUT_S}s"))
     process = program.start("run", "--verbose", file)
@@ -180,6 +181,7 @@ def test_a_run_continues_if_one_node_exits_at_init(run_nodes):
     assert "(exit status 7); its stderr begins with 'the disk is \\x1b[5mon fire'" in problem_report(run)
 
 
+@pytest.mark.thorough
 def test_a_run_continues_if_one_node_keeps_exiting_at_init(run_nodes):
     run = run_nodes("die-at-init", "n2", on_exit="restart")
     assert problem_counts(run)["n2"]["died"] > 1

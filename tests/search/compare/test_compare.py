@@ -383,6 +383,7 @@ def test_availability_curve_shows_a_rare_outage():
     assert [share for _, share in column["availability_over_time"]] == [1.0, 0.75]
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_runs_on_processes_are_kept_below_the_comparison(arguments):
     command = run_compare(*arguments, "--vary", "system.nodes=1,2", "--seeds", 1, "--processes", "--json")

@@ -11,20 +11,20 @@ from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage, Outbox
 from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
 from chaosctl.search.explore.schedule_job import ScheduleJob, try_schedule
 from chaosctl.search.explore.schedules import FaultSite, PlacedFault
-from tests.conftest import text_of
+from tests.conftest import quick_first, text_of
 
 # Seeds with which each situation occurs.
 SEEDS_WITH_AMBIGUOUS_AMOUNT = [0, 8]
 SEEDS_WITH_CONCURRENT_DAMAGE = [12, 14, 17]
 
 
-@pytest.mark.parametrize("seed", SEEDS_WITH_AMBIGUOUS_AMOUNT)
+@pytest.mark.parametrize("seed", quick_first(1, SEEDS_WITH_AMBIGUOUS_AMOUNT))
 def test_wrong_amount_is_not_classified_as_a_duplicate(seed, simulate):
     run = simulate("outbox/reconciliation", seed)
     assert run.verdict == "pass", run.why
 
 
-@pytest.mark.parametrize("seed", SEEDS_WITH_CONCURRENT_DAMAGE)
+@pytest.mark.parametrize("seed", quick_first(1, SEEDS_WITH_CONCURRENT_DAMAGE))
 def test_concurrent_damage_commands_pick_different_rows(seed, simulate):
     run = simulate("outbox/reconciler-crash", seed)
     assert run.verdict == "pass", run.why
