@@ -6,7 +6,7 @@ LOCK := requirements-dev.txt
 INSTALL := $(BIN)/pip install -qq --disable-pip-version-check --constraint $(LOCK)
 SEEDS := 2000
 # Test workers. Many tests wait for processes, so more workers than cores pay off. tests/conftest.py sets the order.
-AT_ONCE := 5
+AT_ONCE := 4
 # The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
 PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --no-loadscope-reorder --timeout 300
 # The planted applications and the examples start `python3`, which must have the drivers.
@@ -27,8 +27,13 @@ unexport PYTHONDONTWRITEBYTECODE
 demo: $(VENV)/.installed  ## A partition loses acknowledged withdrawals, and one changed line prevents it.
 	@$(BIN)/python examples/split-brain/demo.py
 
-test: $(VENV)/.developer  ## The tests that need only Python. Before each commit, run `make lint test`.
+test: $(VENV)/.developer | tests/__pycache__  ## The tests that need only Python. Before each commit, run `make lint test`.
 	$(PYTEST) -m '$(TESTS)'
+
+# In a fresh clone, each worker would compile every module for itself. Any error shows again when the tests run.
+tests/__pycache__: HALF := tests/analysis tests/experiment tests/faults tests/node tests/patterns
+tests/__pycache__: | $(VENV)/.developer
+	@$(BIN)/pytest --collect-only -qq $(HALF) >/dev/null & $(BIN)/pytest --collect-only -qq $(HALF:%=--ignore=%) >/dev/null; wait
 
 lint: $(VENV)/.developer  ## ruff and mypy.
 	$(BIN)/ruff check .
