@@ -244,6 +244,7 @@ def test_github_workflow_is_valid():
         assert all(re.fullmatch(r"actions/[\w-]+@v\d+", step["uses"]) for step in job["steps"] if "uses" in step)
 
 
+@pytest.mark.thorough
 def test_gitlab_job_finds_its_junit_file(checkout):
     _, pipeline = yaml_blocks(DOCS / "ci.md")
     for job in pipeline.values():
@@ -309,6 +310,7 @@ def test_findings_in_applications_have_valid_files_and_a_row():
     assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) == set(names), "make findings"
 
 
+@pytest.mark.thorough
 def test_published_findings_name_their_source_and_a_control():
     findings = write_findings.findings()
     assert all(re.search(r"\S https://\S+$", experiment.expect.source) for experiment in findings.values())

@@ -302,6 +302,7 @@ def test_a_run_folder_cannot_bring_code(repository):
     assert not Path("executed").exists()
 
 
+@pytest.mark.thorough
 def test_experiments_in_one_command_keep_their_modules_apart(repository):
     write_with_sibling(repository, BUGGY_IDS)
     write_with_sibling(shutil.copytree(repository, Path("fixed")), FIXED_IDS)

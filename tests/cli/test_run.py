@@ -71,6 +71,7 @@ def test_exit_code_and_plain_text_report_the_verdict(program, behaviour, code, h
     assert max(map(len, texts)) <= columns
 
 
+@pytest.mark.thorough
 def test_expected_failure_exits_0(program):
     file = program.write(echo_experiment("wrong"))
     result = program.run("run", "--quiet", file, "--set", "expect.verdict=fail", "--set", 'expect.violates=["echo"]')
@@ -95,6 +96,7 @@ def test_failed_start_exits_3_with_the_nodes_stderr(program):
     assert program.run("report").returncode == 0
 
 
+@pytest.mark.thorough
 def test_missing_program_exits_3(program):
     result = program.run("run", program.write(echo_experiment("correct", command=["./no-such-node"])))
     assert result.returncode == 3

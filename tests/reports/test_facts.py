@@ -256,6 +256,7 @@ def test_every_line_follows_from_the_files_of_a_run_with_servers(name, on_proces
     check_every_line(on_processes(name).finished.folder)
 
 
+@pytest.mark.thorough
 def test_node_that_a_disk_error_ends_is_listed(tmp_path):
     fault = 'faults=[{kind="disk", mode="fsync-error", target="leader", at="1s", duration="500ms"}]'
     lines = check_every_line(simulate_into(tmp_path, "raft/crash", [fault, "expect.thresholds=[]"]))

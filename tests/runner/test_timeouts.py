@@ -30,6 +30,7 @@ def test_every_pattern_passes_on_a_slow_network_with_its_defaults(pattern, simul
     assert simulate(on_slow_network(pattern)).verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_the_suggested_timeouts_work(simulate, tmp_path):
     text = on_slow_network("raft-election")
     short_timeouts = [

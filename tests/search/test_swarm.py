@@ -193,6 +193,7 @@ def test_invalid_choice_is_refused_early():
     assert '"system.options.prevote" = [true, false]' in message
 
 
+@pytest.mark.thorough
 def test_incompatible_choices_are_not_combined():
     choices = """
 [swarm]

@@ -191,6 +191,7 @@ operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
 """.replace("LONG", "x" * 300)  # An argument that is too long to be a file name.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("operation", "message"),
     [

@@ -23,15 +23,18 @@ expect.thresholds = [
 
 @pytest.mark.parametrize(
     ("fault", "most", "result"),
-    [
-        ('kind = "crash"', "1500ms", "unknown"),
-        ('kind = "crash"', "500ms", "fail"),
-        ('kind = "pause"', "1500ms", "unknown"),
-        ('kind = "pause"', "500ms", "fail"),
-        ('kind = "crash", restart_after = "1001ms"', "1500ms", "unknown"),
-        ('kind = "crash", restart_after = "1s"', "1500ms", "pass"),
-        ('kind = "crash", duration = "1s"', "1500ms", "pass"),
-    ],
+    quick_first(
+        3,
+        [
+            ('kind = "crash"', "1500ms", "unknown"),
+            ('kind = "crash"', "500ms", "fail"),
+            ('kind = "crash", restart_after = "1s"', "1500ms", "pass"),
+            ('kind = "pause"', "1500ms", "unknown"),
+            ('kind = "pause"', "500ms", "fail"),
+            ('kind = "crash", restart_after = "1001ms"', "1500ms", "unknown"),
+            ('kind = "crash", duration = "1s"', "1500ms", "pass"),
+        ],
+    ),
 )
 def test_only_an_end_in_the_file_lets_a_max_pass(simulate, fault, most, result):
     run = simulate(NOBODY_SWITCHES.format(fault=fault, most=most)).finished

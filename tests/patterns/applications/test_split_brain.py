@@ -191,6 +191,7 @@ async def test_long_backlog_is_sent_again_only_after_an_answer():
     assert role.append_for("n1") == Append(term=9, after=0, entries=role.ledger.entries)
 
 
+@pytest.mark.thorough
 def test_no_node_exits_when_syncs_outlast_a_takeover(simulate):
     slow_disks = {"kind": "disk", "mode": "slow", "sync": "300ms", "target": "all", "at": "0s"}
     own_faults = tomllib.loads(text_of("split-brain/two-three-both-serve"))["faults"]

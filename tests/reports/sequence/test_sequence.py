@@ -149,7 +149,7 @@ FIGURES = {
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 
 
-@pytest.mark.parametrize("name", quick_first(5, FIGURES))
+@pytest.mark.parametrize("name", quick_first(2, FIGURES))
 def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
     lines = rows_as_text(simulated(name))
     remaining = iter(lines)
@@ -213,6 +213,7 @@ def test_no_row_belongs_to_another_operation(simulated):
     assert rows_as_text(simulated("outbox/sender-crash"))[-2:] == ["n3 commits", "n3>n1 delivered"]
 
 
+@pytest.mark.thorough
 def test_failure_without_a_fault_shows_only_the_operations_of_its_evidence(simulated):
     """A stale read needs two: the write, and the read that missed it."""
     requests = [line for line in rows_as_text(simulated("quorum-register/r1-w1")) if line.startswith("client>")]

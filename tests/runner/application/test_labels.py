@@ -144,6 +144,7 @@ def test_the_log_has_labels_but_no_bodies(aimed_run):
     assert {note for note in untested_notes(aimed_run.recording) if "hung up" not in note} <= {UNGUARDED.template}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("fault", "nth"), [("second", 2), ("fourth", 4)])
 def test_replicas_and_connections_share_one_count(misspelt_run, fault, nth):
     run, _ = misspelt_run
@@ -151,6 +152,7 @@ def test_replicas_and_connections_share_one_count(misspelt_run, fault, nth):
     assert run.hit_by(fault).sent == matching[nth - 1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("cause", ["not-started/when", "no-effect/match"])
 def test_a_label_that_never_occurs_makes_the_verdict_unknown(misspelt_run, cause):
     run, _ = misspelt_run
@@ -158,6 +160,7 @@ def test_a_label_that_never_occurs_makes_the_verdict_unknown(misspelt_run, cause
     assert 'The nearest labels were "POST /pay"' in dict(coverage_gaps(run.recording))[cause]
 
 
+@pytest.mark.thorough
 def test_unreadable_and_bypassing_traffic_is_named(misspelt_run):
     run, port = misspelt_run
     report = "\n".join(untested_notes(run.recording))

@@ -80,6 +80,7 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_
 """
 
 
+@pytest.mark.thorough
 def test_a_request_that_is_under_way_at_a_kill_does_not_stay_in_the_results():
     Path("api.py").write_text(HANGS_AT_A_POST)
     Path("scenario.py").write_text("import sys, urllib.request; urllib.request.urlopen(sys.argv[1], b'a secret')")

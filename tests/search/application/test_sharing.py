@@ -43,6 +43,7 @@ USES = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("use", "is_state"), USES.values(), ids=USES)
 @pytest.mark.linux
 def test_only_a_file_that_is_read_keeps_a_second_instance_from_running(use, is_state, tmp_path, monkeypatch):

@@ -261,9 +261,10 @@ def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
     assert "AS EXPECTED" in (folder / "table.txt").read_text()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("rules", "code"), [("majority,none", ExitCode.PASSED), ("majority", ExitCode.REGRESSED)])
 def test_one_column_suffices_for_an_expected_failure(rules, code, tmp_path):
-    vary = ["--vary", f"system.options.rule={rules}", "--set", "workload.rate=30", "--seeds", 1, "--results", tmp_path]
+    vary = ["--vary", f"system.options.rule={rules}", "--seeds", 1, "--results", tmp_path]
     assert run_compare("split-brain/two-three-both-serve", *vary).exit_code == code
 
 

@@ -127,6 +127,7 @@ def test_batching_lifts_the_leaders_throughput_limit(simulate, batch, tasks_per_
     assert len(after_warm_up) / 2 == pytest.approx(tasks_per_s, rel=0.05)
 
 
+@pytest.mark.thorough
 def test_worker_reports_no_result_that_a_crash_can_lose(simulate):
     for seed in range(1, 6):  # The seed decides whether the sync survives the crash.
         run = simulate(WORKER_AND_LEADER_CRASH_DURING_A_SYNC, seed=seed)
