@@ -6,6 +6,7 @@ import random
 import re
 import signal
 import sys
+import zlib
 from collections.abc import Callable, Iterable
 from contextlib import chdir
 from dataclasses import dataclass, replace
@@ -47,7 +48,7 @@ IS_FULL = bool(os.environ.get("CHAOSCTL_CONFORMANCE"))
 ROTATION_DAYS = 14
 
 ROTATION = os.environ.setdefault("CHAOSCTL_ROTATION", str(datetime.now(UTC).toordinal() % ROTATION_DAYS))
-"""Which part of tests/experiments runs on processes: a number, or "all". Workers inherit it, even across midnight."""
+"""The day for `has_turn`: a number, or "all". Workers inherit it, even across midnight."""
 
 HANG_TIMEOUT_S = 240
 """Seconds after which a process counts as hung. On a busy machine, starting alone can take a minute."""
@@ -69,7 +70,7 @@ verdict = "pass"
 
 
 def pytest_report_header() -> list[str]:
-    return [f"sample of experiments on processes: CHAOSCTL_ROTATION={ROTATION}"] if IS_FULL else []
+    return [f"rotating sample: CHAOSCTL_ROTATION={ROTATION}"] if IS_FULL else []
 
 
 @pytest.hookimpl(wrapper=True)
@@ -130,6 +131,11 @@ EXPERIMENTS = {
     if "[system.service]" not in path.read_text(encoding="utf-8")
 }
 """Every experiment with a pattern by its name: those that are built in, then those that only tests need."""
+
+
+def has_turn(name: str, rotation: str = ROTATION) -> bool:
+    """Return True on one of ROTATION_DAYS. The name alone decides, so that a new test takes no other's turn."""
+    return rotation == "all" or zlib.crc32(name.encode()) % ROTATION_DAYS == int(rotation) % ROTATION_DAYS
 
 
 def every_third(rows: Iterable[Any]) -> list[Any]:

@@ -5,13 +5,12 @@ pattern. `make conformance` simulates all, and runs those of `due_on_processes` 
 """
 
 import tomllib
-import zlib
 from functools import cache
 
 import pytest
 
 from chaosctl.experiment import library
-from tests.conftest import EXPERIMENTS, IS_FULL, ROTATION, ROTATION_DAYS, text_of
+from tests.conftest import EXPERIMENTS, IS_FULL, ROTATION, ROTATION_DAYS, has_turn, text_of
 from tests.services.backends.conftest import need
 
 SAMPLE = [
@@ -42,10 +41,7 @@ def due_on_processes(rotation: str) -> list[str]:
     built_in = set(library.experiment_names())
 
     def is_due(name: str) -> bool:
-        if rotation == "all" or name in built_in or "simulation" not in runtimes_of(name):
-            return True
-        # By its name, so that a new experiment takes no other's turn.
-        return zlib.crc32(name.encode()) % ROTATION_DAYS == int(rotation) % ROTATION_DAYS
+        return name in built_in or "simulation" not in runtimes_of(name) or has_turn(name, rotation)
 
     return [name for name in EXPERIMENTS if "processes" in runtimes_of(name) and is_due(name)]
 

@@ -1,7 +1,8 @@
 """Correct patterns survive random combinations of faults, and broken variants do not.
 
-CI runs 2 seeds per pattern: none may fail. `make conformance` runs 100: 70 % must pass, and every rare event must
-occur. `make soak` runs more. The other seeds are unknown: a storm with few writes may let none of them succeed.
+CI runs 2 seeds per pattern: none may fail. Under `make conformance`, 70 % must pass, and every rare event must occur.
+It runs 100 seeds if it is the pattern's turn, or if 30 do not show that. `make soak` runs more. The other seeds are
+unknown: a storm with few writes may let none of them succeed.
 """
 
 import pytest
@@ -11,10 +12,10 @@ from chaosctl.search.pool.local import Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
 from chaosctl.search.sweep import SweepOptions, as_document, sweep
 from chaosctl.support.errors import ExitCode
-from tests.conftest import IS_FULL, SHIPPED_PATTERNS, every_third
+from tests.conftest import IS_FULL, SHIPPED_PATTERNS, every_third, has_turn
 from tests.mutants.hunt import soak_of
 
-SEED_COUNT = 100 if IS_FULL else 2
+SEED_COUNTS = (30, 100) if IS_FULL else (2,)
 
 RARE_EVENTS = {
     "bully": ("became_leader", "stepped_down"),
@@ -47,16 +48,20 @@ RARE_EVENTS = {
 @pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
 def test_correct_pattern_survives_a_swarm(pattern, tmp_path):
     experiment = soak_of(pattern, [] if IS_FULL else ["workload.rate=10"])
-    workers = Pool(run_seed, workers=1)
-    state = sweep(experiment, SweepOptions(count=SEED_COUNT, swarm=True), workers, tmp_path, lambda _state: None)
+    for count in SEED_COUNTS[-1:] if has_turn(pattern) else SEED_COUNTS:  # The second sweep resumes the first.
+        workers = Pool(run_seed, workers=1)
+        state = sweep(experiment, SweepOptions(count=count, swarm=True), workers, tmp_path, lambda _state: None)
+        document = as_document(state, {})
+        missing_events = set(RARE_EVENTS[pattern]).intersection(document["never_occurred"]["events"])
+        if state.exit_code is ExitCode.PASSED and document["passed"] >= 0.7 * count and not missing_events:
+            break
 
-    document = as_document(state, {})
     problems = {key: document[key] for key in ("groups", "unknown_reasons", "died", "broken")}
     if IS_FULL:
         assert state.exit_code is ExitCode.PASSED, problems
-        assert set(RARE_EVENTS[pattern]).isdisjoint(document["never_occurred"]["events"])
+        assert not missing_events
     assert not any(problems[key] for key in ("groups", "died", "broken")), problems
-    assert document["passed"] >= int(0.7 * SEED_COUNT), problems
+    assert document["passed"] >= int(0.7 * count), problems
     assert document["faults"]
 
 

@@ -109,7 +109,7 @@ def test_a_regression_test_fails_until_the_fix_and_a_finding_can_be_accepted():
     assert run_chaosctl("run", regression_test).returncode == ExitCode.REGRESSED
 
     lines = ", ".join(f'"{key}" = "We overbook."' for key in finding["keys"] + double_click["keys"])
-    accepted = explore("tickets.toml", f"--set=expect.accept={{ {lines} }}")
+    accepted = explore("tickets.toml", "--only=tickets/", f"--set=expect.accept={{ {lines} }}")
     assert (accepted["verdict"], accepted["findings"]) == ("pass", [])
     assert "We overbook." in accepted["accepted"][0]
 
