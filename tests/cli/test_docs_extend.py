@@ -103,6 +103,7 @@ def test_the_election_passes_until_a_leader_needs_no_majority(repository):
     assert simulate(repository / "turns.toml").checks["quorum-backed"].result == "fail"
 
 
+@pytest.mark.thorough
 def test_run_works_inside_an_event_loop(repository):
     async def verdict():
         return simulate(repository / "ids.toml", ALWAYS_UNSYNCED, results="results").verdict
@@ -137,6 +138,7 @@ def test_own_fault_metric_and_workload_work_together(repository):
     assert not chaosctl.check(result.history)
 
 
+@pytest.mark.thorough
 def test_check_example_sees_an_edit_of_an_imported_file(repository):
     for code, verdict in ((BUGGY_IDS, "fail"), (FIXED_IDS, "pass")):
         write_with_sibling(repository, code.replace('checks=("unique-ids",)', 'checks=("ids_grow.py",)'))
@@ -290,7 +292,7 @@ def test_an_error_outside_of_nodes_shows_its_line(repository, file, statement):
 
 
 def test_a_run_folder_cannot_bring_code(repository):
-    folder = simulate(repository / "own.toml", results="results").folder
+    folder = simulate(repository / "own.toml", {"workload.rate": 10}, results="results").folder
     run_chaosctl(f"check {folder}")
     for name in ("own_keys.py", "corrupt.py", "busiest_node.py"):
         (folder / name).write_text("open('executed', 'w').close()")

@@ -157,6 +157,7 @@ def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
         assert any(re.match(expected, line) for line in remaining), (expected, lines)
 
 
+@pytest.mark.thorough
 def test_diagram_follows_one_of_many_transactions(simulated):
     lines = rows_as_text(simulated("two-phase-commit/manager-crash"))
     assert sum(line.startswith("client>") for line in lines) == 1
@@ -208,6 +209,7 @@ def test_captions_name_fields_as_the_logs_do():
     assert not unknown_fields
 
 
+@pytest.mark.thorough
 def test_no_row_belongs_to_another_operation(simulated):
     """Another transfer is parked just after the restart."""
     assert rows_as_text(simulated("outbox/sender-crash"))[-2:] == ["n3 commits", "n3>n1 delivered"]

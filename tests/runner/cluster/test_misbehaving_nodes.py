@@ -63,12 +63,14 @@ def test_malformed_lines_are_counted_and_skipped(run_nodes):
     assert run.outcomes("echo").count("ok") == len(run.outcomes("echo"))
 
 
+@pytest.mark.thorough
 def test_deeply_nested_json_is_a_malformed_line(run_nodes):
     run = run_nodes("nest", "n2")
     assert run.verdict == "pass"
     assert run.events("malformed-line")[0]["node"] == "n2"
 
 
+@pytest.mark.thorough
 def test_an_overlong_line_is_counted_once_and_skipped(run_nodes):
     run = run_nodes("long-line", "n1")
     assert problem_counts(run) == {"n1": {"line-too-long": 1}}
@@ -91,6 +93,7 @@ def test_an_unknown_source_is_reported(run_nodes):
     assert [event["why"] for event in run.events("unknown-source")] == ["there is no node or client 'n99'"]
 
 
+@pytest.mark.thorough
 def test_a_body_that_is_not_an_object_is_ignored(run_nodes):
     run = run_nodes("answer-no-object", "n2")
     assert set(problem_counts(run)) == {"n2"}
@@ -145,12 +148,14 @@ def test_verbose_streams_the_stderr_of_nodes(program):
     assert sorted(lines) == ["n1: one echo \\x1b[5mseen\n", "n2: one echo \\x1b[5mseen\n"]
 
 
+@pytest.mark.thorough
 def test_an_unfinished_last_line_is_a_problem(run_nodes):
     run = run_nodes("half-line", "n1")
     assert problem_events(run, "unfinished-line") == [("n1", '{"src": "n1", "de')]
     assert run.verdict == "fail"  # It has exited.
 
 
+@pytest.mark.thorough
 def test_on_exit_restart_keeps_a_node_serving_and_is_throttled(run_nodes):
     """Each life of the node answers once. The run goes on until it has seen several answers."""
     run = run_nodes("one-shot", on_exit="restart", nodes=1, duration="600ms", recovery_timeout="60s")
@@ -256,6 +261,7 @@ def test_a_forwarded_message_is_reported_but_passes(run_nodes):
     assert "foreign-source: src is c2. This is correct only if the node forwards a message" in problem_report(run)
 
 
+@pytest.mark.thorough
 def test_a_flood_is_counted_and_its_first_lines_are_kept(run_nodes):
     run = run_nodes("burst", "n2")
     count = problem_counts(run)["n2"]["malformed-line"]

@@ -15,7 +15,7 @@ import time
 
 import pytest
 
-from tests.conftest import HANG_TIMEOUT_S
+from tests.conftest import HANG_TIMEOUT_S, quick_first
 
 pytestmark = pytest.mark.processes
 
@@ -147,12 +147,15 @@ def test_node_reports_an_armed_point_and_then_crashes(start_node, tmp_path):
 
 @pytest.mark.parametrize(
     ("pattern", "settings", "message"),
-    [
-        ("paxoss", {}, 'unknown pattern "paxoss"'),
-        ("paxos", {"broken": "nothing"}, 'no broken variant "nothing"'),
-        ("paxos", {"incarnation": "first"}, "CHAOSCTL_NODE"),
-        ("paxos", {"options": {"retyr": 1}}, "retyr"),
-    ],
+    quick_first(
+        1,
+        [
+            ("paxoss", {}, 'unknown pattern "paxoss"'),
+            ("paxos", {"broken": "nothing"}, 'no broken variant "nothing"'),
+            ("paxos", {"incarnation": "first"}, "CHAOSCTL_NODE"),
+            ("paxos", {"options": {"retyr": 1}}, "retyr"),
+        ],
+    ),
 )
 def test_invalid_settings_exit_2_with_a_message(start_node, pattern, settings, message):
     node = start_node(pattern, **settings)

@@ -137,6 +137,7 @@ def test_input_and_output_keep_their_order(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_a_large_cluster_gets_input_only_after_all_nodes_have_started(run):
     slow_start = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo started; exec cat"
 
@@ -330,6 +331,7 @@ def test_a_flooding_node_does_not_starve_another(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_the_stderr_log_is_truncated_at_10_mib(run, tmp_path):
     async def scenario(cluster):
         cluster.start("n1", "sh", "-c", "echo I complain >&2; yes x | head -c 12000000 >&2")
