@@ -35,7 +35,7 @@ class Capability(IntEnum):
 
 def root_lacks(capability: Capability) -> bool:
     """Return whether not even root has a capability here."""
-    return sys.platform == "linux" and _libc().prctl(PR_CAPBSET_READ, capability, 0, 0, 0) == 0
+    return sys.platform == "linux" and not _libc().prctl(PR_CAPBSET_READ, capability, 0, 0, 0)
 
 
 @contextmanager
