@@ -100,6 +100,7 @@ def test_unexpected_error_exits_3_with_one_line(error, message, grouped, chaosct
     assert len(stderr.splitlines()) == 1
 
 
+@pytest.mark.linux
 def test_error_near_the_memory_limit_blames_memory(monkeypatch):
     monkeypatch.setattr(resource, "getrlimit", lambda _kind: (2**20, 2**20))
     with pytest.raises(RunError, match="Not enough memory"), converting_errors():

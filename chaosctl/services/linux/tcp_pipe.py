@@ -587,5 +587,5 @@ class ProxyContext:
             self.run.report(
                 node,
                 "Nodes close connections before chaosctl can tell who opened them, so faults affected other links too. "
-                'Write network = "packets" in [system.service].',
+                'Write network = "packets" in [system.service], which needs Linux.',
             )

@@ -84,6 +84,7 @@ def test_environment_sets_the_hash_seed():
     assert len(hashes) == 2
 
 
+@pytest.mark.linux
 def test_workers_are_preloaded():
     """Preloading is faster, and an edit of the source cannot take effect between two seeds."""
     modules = [

@@ -110,6 +110,7 @@ def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
     assert run_file(STANDALONE_REDIS).violated == {"linearizable"}
 
 
+@pytest.mark.linux
 def test_only_packet_faults_need_namespaces(monkeypatch):
     monkeypatch.setattr(
         "chaosctl.runner.subjects.services.why_namespaces_are_forbidden", lambda: "Linux forbids it. Run: sudo sysctl"
