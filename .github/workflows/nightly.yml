@@ -15,11 +15,11 @@ jobs:
       options: --init --privileged  # Some faults need network namespaces and small disks.
     env:
       CHAOSCTL_BROWSER: required
-      CHAOSCTL_SERVERS: required
     steps:
       - run: apt-get update && apt-get install --yes curl git make nodejs procps python3-venv
       - uses: actions/checkout@v4
       - run: make browser servers
+      - run: apt-get install --yes nats-server rabbitmq-server zookeeper  # Tests that need a newer NATS are skipped.
       - run: make conformance
   environments:
     runs-on: ubuntu-latest

@@ -17,7 +17,7 @@ jobs:
       CHAOSCTL_BROWSER: required
       CHAOSCTL_SERVERS: required
     steps:
-      - run: apt-get update && apt-get install --yes curl git make nodejs procps python3-venv
+      - run: apt-get update && apt-get install --yes curl git make nats-server nodejs procps python3-venv rabbitmq-server
       - uses: actions/checkout@v4
       - run: make browser servers
       - run: make lint test TESTS="not conformance"  # With the `thorough` tests.
