@@ -45,7 +45,8 @@ def differences_of(mismatch: Mismatch, usual: Sequence[Change], case: Case) -> l
         rows = Mismatch(surplus[kind], missing[kind])
         for line in _lines(rows, comparison.compared(totals[kind]) or rows.missing, len(found[kind]), comparison):
             is_value = len(rows.surplus) == len(rows.missing) and line.trend == "other"
-            ranked.append(((get_args(Store).index(kind[0]), is_value, tables.index(line.table)), line))
+            is_doubled = case.trial.race == "twice" and line.trend == "more"
+            ranked.append(((get_args(Store).index(kind[0]), not is_doubled, is_value, tables.index(line.table)), line))
     return [line for _rank, line in sorted(ranked, key=lambda pair: pair[0])]
 
 

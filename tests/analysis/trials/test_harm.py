@@ -94,6 +94,12 @@ def test_a_missing_update_is_told_by_its_column_and_in_the_order_of_the_writes()
     assert title.endswith("200: stock.count did not change. Without a fault, it falls by 2.")
 
 
+def test_a_request_that_races_itself_is_told_by_what_it_doubled():
+    link, session = gone("links", user="a"), new("sessions", user="a")
+    login = app([link, session], request=writing("links", "sessions")).twice([link, session])
+    assert "sessions gained 2 rows" in login.race([session, session]).judgement().symptom.title
+
+
 def test_the_table_shows_only_what_is_true_of_all_rows_that_it_counts():
     (line,) = PAGES.fault([]).judgement().symptom.differences
     assert (line.found, line.usual) == ("0", "2")
