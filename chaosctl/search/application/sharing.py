@@ -147,7 +147,8 @@ def _fixed_ports(programs: list[int]) -> Iterator[int]:
         ports = {each.laddr.port for each in sockets if each.laddr and each.status == psutil.CONN_LISTEN}
     else:
         ports = {each.local_port for each in connections_of(programs) if each.status == psutil.CONN_LISTEN}
-    return (port for port in ports if port not in ephemeral_ports() and not is_reserved(port))
+    ephemeral = ephemeral_ports()
+    return (port for port in ports if port not in ephemeral and not is_reserved(port))
 
 
 def _walk(place: str) -> Iterator[str]:

@@ -18,12 +18,11 @@ from pathlib import Path
 
 import psutil
 
-from chaosctl.services.linux.capabilities import access_to_process
+from chaosctl.services.linux.capabilities import PR_SET_PDEATHSIG, access_to_process
 from chaosctl.services.linux.libc import call_libc
 
-# Options of prctl(2).
-PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
+"""An option of prctl(2)."""
 
 BUSY_STATES = ("R", "D", "U")
 """The states of a thread that runs or wants to run, and of one that waits for a disk on Linux and macOS. See ps(1)."""
