@@ -126,7 +126,7 @@ def require_real_processes() -> None:
     """Raise MissingRequirement unless this machine can run nodes as real processes."""
     if sys.platform not in ("linux", "darwin"):
         raise MissingRequirement(
-            "Real processes need Linux or macOS: use WSL 2, or `chaosctl run --simulate` for a pattern."
+            "Real processes need Linux or macOS. On Windows, use WSL 2, or `chaosctl run --simulate` for a pattern."
         )
 
 

@@ -142,7 +142,7 @@ def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
 
 
 def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
-    """Raise BadInput if the run needs Unix's network namespaces, and this machine forbids them.
+    """Raise BadInput if the run needs Linux's network namespaces, and this machine forbids them.
 
     The transport "packets" gives each node a network of its own, so it cannot work without them. The transport
     "streams" uses a TCP proxy, and needs them only to hide real servers from other users. There we warn and go on.

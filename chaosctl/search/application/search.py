@@ -468,7 +468,7 @@ class Searcher:
             notes.append(f"--thorough adds {len(further)} trials: each kind of fault at every message.")
         plan += further if options.is_thorough else []
         reasons = {trial.fault["kind"]: why_not_on_this_system(trial.fault["kind"]) for trial in plan}
-        self.record.notes = notes + [f"The fault {kind}: {why}." for kind, why in reasons.items() if why]
+        self.record.notes = notes + [f"The fault {kind}, because {why}." for kind, why in reasons.items() if why]
         self._adopt([trial for trial in plan if not reasons[trial.fault["kind"]]])
 
     def _adopt(self, plan: list[PlannedTrial]) -> None:
