@@ -157,6 +157,43 @@ def test_a_search_stops_if_only_a_fault_leads_to_the_server(server):
     assert f'allow = ["127.0.0.1:{port}"]' in search.stderr
 
 
+def output_with_scenario(action, *settings):
+    """Run in another process, because the sockets of the runner belong to the experiment."""
+    write_files(f"{action}\nimport urllib.request; urllib.request.urlopen(os.environ['BASE_URL'])")
+    scenario = json.dumps(["env", "MOMENT=scenario", sys.executable, "app.py", "scenario"])
+    settings = ("system.environment.MOMENT=never", f"workload.scenario={scenario}", *settings)
+    command = [sys.executable, "-m", "chaosctl", "run", "real.toml", *(f"--set={each}" for each in settings)]
+    run = subprocess.run(command, capture_output=True, text=True, check=False)
+    return " ".join((run.stdout + run.stderr).split())
+
+
+@needs_filter
+@pytest.mark.thorough
+def test_a_scenario_reaches_a_real_server_only_after_following_the_advice(server):
+    action = f"write(('127.0.0.1', {server.getsockname()[1]})).close()"
+    output = output_with_scenario(action)
+    assert "workload.scenario fails" in output
+    assert received(server) == b""
+
+    allowed = re.search(r"allow = (\S+)\.", output)[1]
+    assert "which system.allow permits" in output_with_scenario(action, f"system.allow={allowed}")
+    assert received(server).startswith(b"INCR orders")
+
+
+@needs_filter
+@pytest.mark.thorough
+def test_a_scenario_may_ignore_a_refusal_and_reach_its_own_server(server):
+    port = server.getsockname()[1]
+    output = output_with_scenario(f"""
+assert socket.socket().connect_ex(("127.0.0.1", {port}))
+own = socket.create_server(("127.0.0.1", 0))
+write(own.getsockname())
+""")
+
+    assert "Traceback" not in output
+    assert re.findall(r"tried to reach (\S+),", output) == [f"127.0.0.1:{port}"]
+
+
 @pytest.mark.thorough
 def test_other_connections_stop_nothing_and_only_an_unguarded_run_warns(server, capsys):
     with socket.create_connection(("127.0.0.1", server.getsockname()[1])):

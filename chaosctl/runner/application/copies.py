@@ -161,7 +161,7 @@ class Copies:
         return has_passed
 
     def _new_copy(self, node: str) -> Copy:
-        return Copy(self.settings.scenario or [], self.settings.folder, self.nursery, partial(self.relay.tunnel, node))
+        return Copy(self.settings, self.nursery, partial(self.relay.tunnel, node), self.relay.guard)
 
     async def _serve(self, copy: Copy, node: str, *, is_probe: bool, feigned_success: _Place | None = None) -> _CopyLog:
         """Pass on each request at once, until the copy ends or hangs."""

@@ -16,6 +16,7 @@ import trio
 from chaosctl.analysis.history.records import Operation
 from chaosctl.runner.application.logs import LogMark
 from chaosctl.runner.application.scenario import Request
+from chaosctl.runner.application.scenario_guard import ScenarioGuard
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.runtimes.supervisor import REQUEST_FILE_PREFIX
 from chaosctl.runner.workloads.application import ApplicationWorkload
@@ -53,8 +54,11 @@ class Reply(NamedTuple):
 class Relay:
     """Has the clients send each request, so that it is an operation of the history, and faults apply to it."""
 
-    def __init__(self, workload: ApplicationWorkload, clients: Clients, members: Members, timeout_s: float) -> None:
+    def __init__(
+        self, workload: ApplicationWorkload, clients: Clients, members: Members, timeout_s: float, guard: ScenarioGuard
+    ) -> None:
         self.has_tunnelled = False
+        self.guard = guard
         self._timeout_s = timeout_s
         self._workload = workload
         self._clients = clients

@@ -17,6 +17,7 @@ from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.runner.application.relay import Relay
+from chaosctl.runner.application.scenario_guard import ScenarioGuard
 from chaosctl.runner.health import Serving
 from chaosctl.runner.preflight import try_application
 from chaosctl.runner.subjects.deployment import Driver, Parts
@@ -53,7 +54,8 @@ class OwnRequestsDeployment(ServiceDeployment):
         )
         assert isinstance(parts.workload, ApplicationWorkload), "`has_own_requests` means this workload"
         self._workload = parts.workload
-        self.relay = Relay(self._workload, parts.clients, parts.members, parts.experiment.workload.timeout)
+        guard = ScenarioGuard(parts.experiment, parts.journal)
+        self.relay = Relay(self._workload, parts.clients, parts.members, parts.experiment.workload.timeout, guard)
         parts.clients.on_outcome.append(self.application.saw_outcome)
         self.recovery.after_each_fault.append(self.application.wait_for_new_effects)
         if "no-durability" not in parts.experiment.expect.promises:  # Otherwise a restart may lose work.
@@ -62,6 +64,7 @@ class OwnRequestsDeployment(ServiceDeployment):
     async def carry_traffic(self, runtime: "Processes") -> None:
         """Also carry the requests of a scenario."""
         async with trio.open_nursery() as self._nursery:
+            self._nursery.start_soon(self.relay.guard.answer_calls)
             await super().carry_traffic(runtime)
 
     async def preflight(self) -> None:

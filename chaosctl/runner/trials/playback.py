@@ -111,9 +111,7 @@ class Playback:
         self._client = client
         self._hang_ns = hang_ns
         self._request_count = 0
-        self.copy = (
-            None if scenario.operation else Copy(workload.scenario or [], workload.folder, nursery, client.tunnel)
-        )
+        self.copy = None if scenario.operation else Copy(workload, nursery, client.tunnel, client.relay.guard)
         self.id = self.copy.id if self.copy else str(uuid4())
         client.ids.add(self.id)
 

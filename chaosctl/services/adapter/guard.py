@@ -66,7 +66,7 @@ UNREADABLE = Finding("note", "chaosctl may not inspect a process of {node}, so i
 UNGUARDED = Finding(
     "note",
     "On this machine, chaosctl cannot keep your programs from real servers, such as one at localhost:6379. "
-    "It stops when it sees such a connection, but can miss a short one.",
+    "It stops when it sees such a connection, but can miss a short one, and sees none of a scenario.",
 )
 
 
@@ -87,14 +87,13 @@ class Guard:
         self, boundary: Boundary | None, report: Callable[[Finding, str], None], abort: Callable[[str], NoReturn]
     ) -> None:
         self._report = report
-        self._accepted: set[Destination] = set()
         self._starter: ThreadPoolExecutor | None = None
         if boundary is None:
             return
-        self._boundary = boundary
+        self._destinations = Destinations(boundary, report)
         # The filter belongs to one thread, so the requests of clients do not wait for it.
         self._starter = ThreadPoolExecutor(1)
-        watch: Callable[[], None] = self._poll
+        watch = partial(self._poll, boundary.ports)
         with suppress(OSError):
             watch = partial(self._answer_calls, self._starter.submit(filter_this_thread).result())
 
@@ -111,29 +110,38 @@ class Guard:
 
     def _answer_calls(self, filter_fd: int) -> None:
         while True:
-            call = next_call(filter_fd)
+            if not (call := next_call(filter_fd)):
+                continue
             destination = call.destination
             if not call.is_readable:
                 self._report(UNREADABLE, "")
-            if destination is None or self._is_harmless(destination):
+            if destination is None or self._destinations.is_harmless(destination):
                 answer(filter_fd, call)
-            elif not _has_server(destination):  # We refuse it ourselves, because a server may start at any moment.
-                is_missing = isinstance(destination, str) and destination[0] == "/" and not os.path.exists(destination)
-                answer(filter_fd, call, errno.ENOENT if is_missing else errno.ECONNREFUSED)
-            elif not self._is_outside(destination):
+            elif error_number := error_without_server(destination):
+                answer(filter_fd, call, error_number)
+            elif not self._destinations.is_outside(destination):
                 answer(filter_fd, call)
             else:  # No answer: the program would fail, and its error would hide ours.
-                self._report(PREVENTED, _text(destination))
+                self._report(PREVENTED, destination_text(destination))
 
-    def _poll(self) -> None:
+    def _poll(self, known_ports: frozenset[int]) -> None:
         self._report(UNGUARDED, "")
         while True:
             time.sleep(POLL_S)
-            for destination in _destinations(self._boundary.ports):
-                if not self._is_harmless(destination) and self._is_outside(destination):
-                    self._report(CONNECTED, _text(destination))
+            for destination in _open_connections(known_ports):
+                if not self._destinations.is_harmless(destination) and self._destinations.is_outside(destination):
+                    self._report(CONNECTED, destination_text(destination))
 
-    def _is_harmless(self, destination: Destination) -> bool:
+
+class Destinations:
+    """Tells on which side of a boundary the destination of a connection is."""
+
+    def __init__(self, boundary: Boundary, report: Callable[[Finding, str], None]) -> None:
+        self._boundary = boundary
+        self._report = report
+        self._accepted: set[Destination] = set()
+
+    def is_harmless(self, destination: Destination) -> bool:
         """Decide the usual cases, within microseconds."""
         if destination in self._accepted:
             return True
@@ -151,15 +159,16 @@ class Guard:
             is_private = isinstance(destination, Address) and self._boundary.has_private_network
             if is_private or _is_bound(destination, _pids_of_all_nodes()):
                 if self._boundary.reports_peers:
-                    self._report(PEER, _text(destination))
+                    self._report(PEER, destination_text(destination))
             elif any(_matches(destination, pattern) for pattern in self._boundary.allowed):
-                self._report(ALLOWED, _text(destination))
+                self._report(ALLOWED, destination_text(destination))
             else:
                 return False
         self._accepted.add(destination)
         return True
 
-    def _is_outside(self, destination: Destination) -> bool:
+    def is_outside(self, destination: Destination) -> bool:
+        """Decide the other cases. This may block for seconds."""
         if self._accept(destination):
             return False
         if isinstance(destination, Address) and not _is_local(destination.host):
@@ -170,7 +179,7 @@ class Guard:
         return not self._accept(destination) and _answers_from_outside(destination)
 
 
-def _text(destination: Destination) -> str:
+def destination_text(destination: Destination) -> str:
     if isinstance(destination, str):
         return os.fsencode(destination).decode(errors="replace")
     host, port = destination
@@ -187,12 +196,15 @@ def _is_local(host: str) -> bool:
     return False
 
 
-def _has_server(destination: Destination) -> bool:
-    """Return False if it is certain that nothing listens. This disturbs no server."""
+def error_without_server(destination: Destination) -> int:
+    """Return the error of connect(2) if it is certain that nothing listens, or else 0. This disturbs no server.
+
+    The caller must fail the call itself, because a server may start at any moment.
+    """
     if isinstance(destination, str):
-        return destination.startswith("@") or os.path.exists(destination)
-    listeners = parse_tcp_table(read_tcp_table(), states={LISTEN})
-    return not _is_local(destination.host) or any(each.local_port == destination.port for each in listeners)
+        return 0 if destination.startswith("@") or os.path.exists(destination) else errno.ENOENT
+    ports = {each.local_port for each in parse_tcp_table(read_tcp_table(), states={LISTEN})}
+    return errno.ECONNREFUSED if _is_local(destination.host) and destination.port not in ports else 0
 
 
 def _answers_from_outside(destination: Destination) -> bool:
@@ -219,7 +231,7 @@ def _short_name(path: str) -> str:
 
 def _matches(destination: Destination, pattern: str) -> bool:
     """Return whether an entry of `system.allow` names the destination. A host name stands for its present addresses."""
-    if pattern == _text(destination) or fnmatchcase(_text(destination), pattern):
+    if pattern == destination_text(destination) or fnmatchcase(destination_text(destination), pattern):
         return True
     if isinstance(destination, str):
         return fnmatchcase(destination, os.path.realpath(pattern))
@@ -244,7 +256,7 @@ def _is_bound(destination: Destination, pids: Iterable[int]) -> bool:
     return _is_local(destination.host) and any(each.local_port == destination.port for each in connections_of(pids))
 
 
-def _destinations(known_ports: frozenset[int]) -> Iterator[Destination]:
+def _open_connections(known_ports: frozenset[int]) -> Iterator[Destination]:
     """Yield where the programs of this node are connected to. For a Unix socket, only macOS tells that."""
     pids = descendants(os.getpid())
     connections = list(connections_of(pids))

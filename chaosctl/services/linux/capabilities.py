@@ -6,7 +6,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from enum import IntEnum
-from functools import cache
+
+from chaosctl.services.linux.libc import libc
 
 # Options of prctl(2), and the bit that keeps capabilities when the user id changes.
 PR_SET_PDEATHSIG = 1
@@ -35,7 +36,7 @@ class Capability(IntEnum):
 
 def root_lacks(capability: Capability) -> bool:
     """Return whether not even root has a capability here."""
-    return sys.platform == "linux" and not _libc().prctl(PR_CAPBSET_READ, capability, 0, 0, 0)
+    return sys.platform == "linux" and not libc().prctl(PR_CAPBSET_READ, capability, 0, 0, 0)
 
 
 @contextmanager
@@ -47,24 +48,18 @@ def access_to_process(pid: int) -> Iterator[None]:
     if os.geteuid() != 0 or not root_lacks(Capability.SYS_PTRACE) or (owner := os.stat(f"/proc/{pid}")).st_uid == 0:
         yield
         return
-    libc = _libc()
     death_signal = ctypes.c_int()
-    libc.prctl(PR_GET_PDEATHSIG, ctypes.byref(death_signal), 0, 0, 0)
-    bits = libc.prctl(PR_GET_SECUREBITS, 0, 0, 0, 0)
+    libc().prctl(PR_GET_PDEATHSIG, ctypes.byref(death_signal), 0, 0, 0)
+    bits = libc().prctl(PR_GET_SECUREBITS, 0, 0, 0, 0)
     try:
-        libc.prctl(PR_SET_SECUREBITS, bits | SECBIT_NO_SETUID_FIXUP, 0, 0, 0)
-        libc.setfsgid(owner.st_gid)
-        libc.setfsuid(owner.st_uid)
+        libc().prctl(PR_SET_SECUREBITS, bits | SECBIT_NO_SETUID_FIXUP, 0, 0, 0)
+        libc().setfsgid(owner.st_gid)
+        libc().setfsuid(owner.st_uid)
         yield
     finally:
-        libc.setfsuid(os.geteuid())
-        libc.setfsgid(os.getegid())
-        libc.prctl(PR_SET_SECUREBITS, bits, 0, 0, 0)
+        libc().setfsuid(os.geteuid())
+        libc().setfsgid(os.getegid())
+        libc().prctl(PR_SET_SECUREBITS, bits, 0, 0, 0)
         # Linux resets these two whenever an id changes.
-        libc.prctl(PR_SET_DUMPABLE, 1, 0, 0, 0)
-        libc.prctl(PR_SET_PDEATHSIG, death_signal, 0, 0, 0)
-
-
-@cache
-def _libc() -> ctypes.CDLL:
-    return ctypes.CDLL(None)
+        libc().prctl(PR_SET_DUMPABLE, 1, 0, 0, 0)
+        libc().prctl(PR_SET_PDEATHSIG, death_signal, 0, 0, 0)

@@ -8,6 +8,7 @@ import ctypes
 import errno
 import os
 import platform
+import select
 import socket
 import struct
 import sys
@@ -17,7 +18,7 @@ from functools import cache
 from typing import NamedTuple
 
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.libc import call_libc
+from chaosctl.services.linux.libc import call_libc, libc
 
 NUMBERS_BY_MACHINE = {"x86_64": (0xC000003E, 317, 42), "aarch64": (0xC00000B7, 277, 203)}
 """The architecture in linux/audit.h, and its numbers for seccomp(2) and connect(2)."""
@@ -73,27 +74,33 @@ def filter_this_thread() -> int:
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
     program = struct.pack("HP", len(rules), ctypes.addressof(code))
     call_libc("prctl", PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
-    libc = ctypes.CDLL(None, use_errno=True)
     # The first (Linux 5.19) keeps signals from interrupting a call while we decide. The second (5.7) does nothing
     # here, but a kernel that lacks CONTINUE rejects it.
     for flag in (WAIT_KILLABLE_RECV, TSYNC_ESRCH):
-        descriptor: int = libc.syscall(seccomp, SET_MODE_FILTER, NEW_LISTENER | SPEC_ALLOW | flag, program)
+        descriptor: int = libc().syscall(seccomp, SET_MODE_FILTER, NEW_LISTENER | SPEC_ALLOW | flag, program)
         if descriptor >= 0:
             return descriptor
     raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
-def next_call(filter_fd: int) -> Call:
-    """Block until a process connects."""
-    while True:
-        with suppress(FileNotFoundError, InterruptedError):  # The caller has ended, or a signal has come.
-            call_id, *arguments = NOTIFICATION.unpack(_control(filter_fd, NOTIF_RECV, bytes(NOTIFICATION.size)))
-            try:
-                call = Call(call_id, _read_destination(*arguments))
-            except (OSError, OverflowError, ValueError, struct.error):
-                call = Call(call_id, None, is_readable=False)
-            _control(filter_fd, NOTIF_ID_VALID, struct.pack("=Q", call_id))  # Or we may have read anything.
-            return call
+def next_call(filter_fd: int) -> Call | None:
+    """Block until a process connects. Return None if it has ended since, or if a signal has come."""
+    with suppress(FileNotFoundError, InterruptedError):
+        call_id, *arguments = NOTIFICATION.unpack(_control(filter_fd, NOTIF_RECV, bytes(NOTIFICATION.size)))
+        try:
+            call = Call(call_id, _read_destination(*arguments))
+        except (OSError, OverflowError, ValueError, struct.error):
+            call = Call(call_id, None, is_readable=False)
+        _control(filter_fd, NOTIF_ID_VALID, struct.pack("=Q", call_id))  # Or we may have read anything.
+        return call
+    return None
+
+
+def has_waiting_call(filter_fd: int) -> bool:
+    """Return whether a call is still to be read, or still to be answered."""
+    poll = select.poll()
+    poll.register(filter_fd, select.POLLIN | select.POLLOUT)
+    return bool(poll.poll(0))
 
 
 def answer(filter_fd: int, call: Call, error_number: int = 0) -> None:

@@ -127,7 +127,7 @@ class OutsideTraffic(TrafficNote):
 
 
 class CallRefused(TrafficNote):
-    """A container called an address outside its project, and chaosctl refused the connection."""
+    """A container or a scenario called an address outside the experiment, and chaosctl refused the connection."""
 
 
 # The load on an application. Clients run many *copies* of the scenario at once.

@@ -1,0 +1,116 @@
+"""Keeps a scenario from real servers, as `Guard` does for programs. A fixture may empty the Redis at localhost:6379.
+
+Test tools and browsers also call their makers, and need no answer. So a connection to the outside does not stop the
+run: it is refused, and the report names it. Under Compose, scenario_network.py does this job.
+"""
+
+import errno
+import os
+import subprocess
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import trio
+
+from chaosctl.analysis.history.event_types.runner import CallRefused, OutsideTraffic
+from chaosctl.experiment.model import Experiment
+from chaosctl.runner.recording.journal import Journal
+from chaosctl.services.adapter.guard import (
+    UNREADABLE,
+    Boundary,
+    Destinations,
+    Finding,
+    destination_text,
+    error_without_server,
+)
+from chaosctl.services.linux.addresses import Address
+from chaosctl.services.linux.connect_filter import (
+    Destination,
+    answer,
+    can_filter,
+    filter_this_thread,
+    has_waiting_call,
+    next_call,
+)
+from chaosctl.support.text import escape_controls
+
+SCENARIO = "workload.scenario"
+
+MAX_NOTES = 20
+
+REFUSED = Finding(
+    "note",
+    "{node} tried to reach {address}, outside the experiment, and chaosctl refused the connection. "
+    'If it may change the data there, set [system] allow = ["{address}"].',
+)
+
+
+class ScenarioGuard:
+    """Starts the copies of a scenario, and answers their calls of connect(2)."""
+
+    def __init__(self, experiment: Experiment, journal: Journal) -> None:
+        self.refusals: list[str] = []
+        """A note for each address that a copy was kept from."""
+        system = experiment.system
+        has_programs = any(service.start for service in system.services.values()) and not system.compose
+        self._is_active = bool(experiment.workload.scenario) and has_programs and can_filter()
+        self._journal = journal
+        self._notes: set[str] = set()
+        self._base_addresses: set[Destination] = set()
+        self._outside: set[Destination] = set()
+        boundary = Boundary(frozenset(), system.allow, has_private_network=False, reports_peers=False)
+        self._destinations = Destinations(boundary, partial(trio.from_thread.run_sync, self._note))
+        self._starter = ThreadPoolExecutor(1)
+        self._filter_fd: int | None = None
+
+    def start(self, popen: Callable[[], subprocess.Popen[bytes]], base_address: Address) -> subprocess.Popen[bytes]:
+        """Start a copy, whose BASE_URL is at `base_address`."""
+        if not self._is_active:
+            return popen()
+        if self._filter_fd is None:  # The run is ending.
+            raise OSError(errno.ECANCELED, os.strerror(errno.ECANCELED))
+        self._base_addresses.add(base_address)
+        return self._starter.submit(popen).result()
+
+    def keeps_a_copy_waiting(self) -> bool:
+        return self._filter_fd is not None and has_waiting_call(self._filter_fd)
+
+    async def answer_calls(self) -> None:
+        """Run until cancelled."""
+        if not self._is_active:
+            return
+        self._filter_fd = filter_fd = self._starter.submit(filter_this_thread).result()
+        try:
+            while True:
+                await trio.lowlevel.wait_readable(filter_fd)
+                if call := next_call(filter_fd):
+                    if not call.is_readable:
+                        self._note(UNREADABLE, "")
+                    answer(filter_fd, call, await self._error_for(call.destination))
+        finally:
+            self._filter_fd = None
+            self._starter.shutdown()
+            os.close(filter_fd)
+
+    async def _error_for(self, destination: Destination | None) -> int:
+        """Return the error with which a connection must fail, or 0."""
+        if destination is None or destination in self._base_addresses or self._destinations.is_harmless(destination):
+            return 0
+        if destination not in self._outside:
+            if error_number := error_without_server(destination):
+                return error_number
+            if not await trio.to_thread.run_sync(self._destinations.is_outside, destination):
+                return 0
+            self._outside.add(destination)
+            self._note(REFUSED, destination_text(destination))
+        return errno.ECONNREFUSED
+
+    def _note(self, finding: Finding, address: str) -> None:
+        why = escape_controls(finding.template.format(node=SCENARIO, address=address))
+        if why in self._notes or len(self._notes) >= MAX_NOTES:
+            return
+        self._notes.add(why)
+        if finding is REFUSED:
+            self.refusals.append(why)
+        self._journal.event(CallRefused if finding is REFUSED else OutsideTraffic, node=SCENARIO, why=why)
