@@ -161,7 +161,7 @@ def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_i
 
     no_kind = '--set=system.services.store.kind=""'
     unseen = chaosctl("explore", "compose.yaml", "--json", "--limit=1", MIGRATE, no_kind, *REDEEM)
-    assert 'Set system.services.store.kind = "postgresql"' in json.loads(unseen.stdout)["gaps"][0]
+    assert any("uses store, which may keep data" in gap for gap in json.loads(unseen.stdout)["gaps"])
 
 
 @pytest.mark.conformance
