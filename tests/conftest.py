@@ -30,6 +30,7 @@ from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.support import garbage_collector
+from chaosctl.support.errors import ExitCode
 from chaosctl.support.user_code import UserCode
 
 # A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
@@ -156,6 +157,12 @@ def skip_at_end(disturbance: str) -> bool:
     if disturbance:
         _disturbances.append(disturbance)
     return bool(disturbance)
+
+
+def is_undecided(command: str, exit_code: int, output: str) -> bool:
+    """Return whether a command has ended as unknown on a busy machine. If so, see `skip_at_end`."""
+    was_busy = exit_code == ExitCode.UNKNOWN and "The machine was busy" in " ".join(output.split())
+    return was_busy and skip_at_end(f"The machine was busy: {command}")
 
 
 @pytest.hookimpl(wrapper=True)

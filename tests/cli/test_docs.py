@@ -22,9 +22,8 @@ from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.columns import list_columns
-from chaosctl.support.errors import ExitCode
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
-from tests.conftest import IS_FULL, skip_at_end
+from tests.conftest import IS_FULL, is_undecided
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
@@ -216,8 +215,7 @@ def test_commands_exit_as_documented(page, checkout):
         result = CliRunner().invoke(app, arguments)
         only_validates = arguments[0] == "validate" or "--print" in arguments
         expected = 0 if only_validates else command.exit_code
-        is_undecided = result.exit_code == ExitCode.UNKNOWN and "The machine was busy" in result.output
-        if result.exit_code != expected and not (is_undecided and skip_at_end(f"The machine was busy: {command.text}")):
+        if result.exit_code != expected and not is_undecided(command.text, result.exit_code, result.output):
             failures.append(f"{command.text}: {result.exit_code}, not {command.exit_code}\n{result.output}")
     assert failures == []
 

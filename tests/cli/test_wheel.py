@@ -16,7 +16,7 @@ import pytest
 from chaosctl.services.servers.system import load_system
 from scripts.write_tables import save_files
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands
-from tests.conftest import IS_FULL
+from tests.conftest import IS_FULL, is_undecided
 
 ROOT = Path(__file__).parents[2]
 
@@ -58,7 +58,8 @@ def test_commands_of_the_readme_need_no_checkout(chaosctl):
         words = command.words[1:] if IS_FULL else fast_version(command.words[1:])
         result = chaosctl(*words)
         expected = 0 if words[0] == "validate" else command.exit_code
-        assert result.returncode == expected, f"{command.text}\n{result.stdout}{result.stderr}"
+        if not is_undecided(command.text, result.returncode, result.stdout):
+            assert result.returncode == expected, f"{command.text}\n{result.stdout}{result.stderr}"
 
 
 @pytest.mark.parametrize("is_active", [True, False])

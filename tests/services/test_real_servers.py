@@ -187,7 +187,10 @@ def test_a_scenario_may_ignore_a_refusal_and_reach_its_own_server(server):
     output = output_with_scenario(f"""
 assert socket.socket().connect_ex(("127.0.0.1", {port}))
 own = socket.create_server(("127.0.0.1", 0))
-write(own.getsockname())
+address = own.getsockname()
+subprocess.run(["sh", "-c", "sleep 300 &"], pass_fds=[own.fileno()])  # An orphan has the socket now.
+own.close()
+write(address)
 """)
 
     assert "Traceback" not in output

@@ -7,6 +7,7 @@ run: it is refused, and the report names it. Under Compose, scenario_network.py 
 import errno
 import os
 import subprocess
+from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -26,6 +27,7 @@ from chaosctl.services.adapter.guard import (
 )
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.connect_filter import (
+    Call,
     Destination,
     answer,
     can_filter,
@@ -37,7 +39,8 @@ from chaosctl.support.text import escape_controls
 
 SCENARIO = "workload.scenario"
 
-MAX_NOTES = 20
+MAX_NOTES_PER_PORT = 3
+"""A browser calls port 443 of many hosts. Those notes must not bury one about a database."""
 
 REFUSED = Finding(
     "note",
@@ -56,7 +59,7 @@ class ScenarioGuard:
         has_programs = any(service.start for service in system.services.values()) and not system.compose
         self._is_active = bool(experiment.workload.scenario) and has_programs and can_filter()
         self._journal = journal
-        self._notes: set[str] = set()
+        self._notes: defaultdict[tuple[Finding, str], set[str]] = defaultdict(set)
         self._base_addresses: set[Destination] = set()
         self._outside: set[Destination] = set()
         boundary = Boundary(frozenset(), system.allow, has_private_network=False, reports_peers=False)
@@ -82,35 +85,37 @@ class ScenarioGuard:
             return
         self._filter_fd = filter_fd = self._starter.submit(filter_this_thread).result()
         try:
-            while True:
-                await trio.lowlevel.wait_readable(filter_fd)
-                if call := next_call(filter_fd):
-                    if not call.is_readable:
-                        self._note(UNREADABLE, "")
-                    answer(filter_fd, call, await self._error_for(call.destination))
+            async with trio.open_nursery() as nursery:
+                while True:
+                    await trio.lowlevel.wait_readable(filter_fd)
+                    if call := next_call(filter_fd):  # At most one task for each thread of a copy.
+                        nursery.start_soon(self._answer, filter_fd, call)
         finally:
             self._filter_fd = None
             self._starter.shutdown()
             os.close(filter_fd)
 
-    async def _error_for(self, destination: Destination | None) -> int:
-        """Return the error with which a connection must fail, or 0."""
+    async def _answer(self, filter_fd: int, call: Call) -> None:
+        destination = call.destination
+        if not call.is_readable:
+            self._note(UNREADABLE, "")
         if destination is None or destination in self._base_addresses or self._destinations.is_harmless(destination):
-            return 0
-        if destination not in self._outside:
-            if error_number := error_without_server(destination):
-                return error_number
-            if not await trio.to_thread.run_sync(self._destinations.is_outside, destination):
-                return 0
+            answer(filter_fd, call)
+        elif error_number := await trio.to_thread.run_sync(error_without_server, destination):
+            answer(filter_fd, call, error_number)
+        elif destination in self._outside or await trio.to_thread.run_sync(self._destinations.is_outside, destination):
             self._outside.add(destination)
             self._note(REFUSED, destination_text(destination))
-        return errno.ECONNREFUSED
+            answer(filter_fd, call, errno.ECONNREFUSED)
+        else:
+            answer(filter_fd, call)
 
     def _note(self, finding: Finding, address: str) -> None:
         why = escape_controls(finding.template.format(node=SCENARIO, address=address))
-        if why in self._notes or len(self._notes) >= MAX_NOTES:
+        notes = self._notes[finding, address.rpartition(":")[2]]
+        if why in notes or len(notes) >= MAX_NOTES_PER_PORT:
             return
-        self._notes.add(why)
+        notes.add(why)
         if finding is REFUSED:
             self.refusals.append(why)
         self._journal.event(CallRefused if finding is REFUSED else OutsideTraffic, node=SCENARIO, why=why)

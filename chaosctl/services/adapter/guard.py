@@ -27,7 +27,7 @@ import psutil
 
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.connect_filter import Destination, answer, filter_this_thread, next_call
-from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.linux.process_tree import ancestor_variables, descendants
 from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
 
 POLL_S = 0.3
@@ -41,8 +41,9 @@ MAX_EXIT_S = 0.5
 DNS_PORT = 53
 SYSTEM_SOCKETS = re.compile(
     r"/dev/log|/var/lib/sss/|(/private)?(/var)?/run/(systemd/|dbus/|nscd/|avahi-daemon/|mDNSResponder)"
+    r"|@?/tmp/\.X11-unix/|/run/user/[0-9]+/(bus$|wayland-)"
 )
-"""The C library uses these for logs and names. They hold no data of an application."""
+"""The C library uses these for logs and names, and a browser for its window. They hold no data of an application."""
 
 T = TypeVar("T")
 
@@ -242,11 +243,14 @@ def _matches(destination: Destination, pattern: str) -> bool:
 
 
 def _pids_of_all_nodes() -> Iterator[int]:
-    """Yield the processes below every adapter. Those of another instance hold no real data either."""
+    """Yield the processes below every adapter, and our daemons. Those of another instance hold no real data."""
     own_command = psutil.Process().cmdline()
-    for process in psutil.process_iter(["cmdline"]):
+    variables = ancestor_variables(os.getpid()).items()
+    for process in psutil.process_iter(["cmdline", "environ"]):
         if process.info["cmdline"] == own_command:
             yield from descendants(process.pid)
+        elif variables <= (process.info["environ"] or {}).items():
+            yield process.pid
 
 
 def _is_bound(destination: Destination, pids: Iterable[int]) -> bool:
