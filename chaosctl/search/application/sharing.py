@@ -25,6 +25,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.services.adapter.commands import ABSOLUTE_PATH
 from chaosctl.services.adapter.sqlite_files import written_since
 from chaosctl.services.linux.addresses import ephemeral_ports, is_reserved
+from chaosctl.services.linux.libc import birth_time_ns
 from chaosctl.services.linux.process_tree import descendants, open_files
 from chaosctl.services.linux.tcp_table import connections_of
 from chaosctl.support.masking import expand, mask
@@ -85,7 +86,7 @@ class SharingWatcher:
         files = sorted(new.keys() - self._foreign)
         for file in files:
             self._access_times[file] = new[file].st_atime_ns
-            if _may_be_read(file, new[file]) or len(self._access_times) > MAX_WATCHED_FILES:
+            if _may_be_read(file, new[file], self._start_s) or len(self._access_times) > MAX_WATCHED_FILES:
                 return _used_file(file, since_s)
         return Shares(file=_shown(files[0]), within_s=time.time() - since_s) if files else None
 
@@ -123,11 +124,14 @@ def files_in(place: Path) -> Iterator[str]:
     return islice(_walk(str(place)), MAX_SCANNED_FILES)
 
 
-def _may_be_read(file: str, status: os.stat_result) -> bool:
+def _may_be_read(file: str, status: os.stat_result, start_s: float) -> bool:
     """SQLite reads from memory what it has written, and some disks do not record reads."""
     with suppress(OSError):
         is_unrecorded = sys.platform != "linux" or os.statvfs(file).f_flag & os.ST_NOATIME
-        return bool(status.st_atime_ns > status.st_mtime_ns or is_unrecorded or written_since(0, [file]))
+        if is_unrecorded or written_since(0, [file]):
+            return True
+        # Creating a file sets its time of access too. Without the time of birth, a later write hides a read.
+        return status.st_atime >= start_s and status.st_atime_ns > (birth_time_ns(file) or status.st_mtime_ns)
     return True
 
 

@@ -2,7 +2,16 @@
 
 import ctypes
 import os
+import struct
 from functools import cache
+
+from chaosctl.support.units import NS_PER_S
+
+AT_FDCWD = -100
+STATX_BTIME = 0x800
+
+STATX = struct.Struct("=I76xqI164x")
+"""struct statx: the mask of the fields that are filled in, and the seconds and nanoseconds of the birth."""
 
 
 @cache
@@ -15,3 +24,12 @@ def call_libc(name: str, *arguments: object) -> None:
     if getattr(libc(), name)(*arguments) != 0:
         error_number = ctypes.get_errno()
         raise OSError(error_number, os.strerror(error_number))
+
+
+def birth_time_ns(file: str) -> int | None:
+    """Return when a file was created, or None if the library or the disk cannot tell. See statx(2)."""
+    result = ctypes.create_string_buffer(STATX.size)
+    if not hasattr(libc(), "statx") or libc().statx(AT_FDCWD, os.fsencode(file), 0, STATX_BTIME, result) != 0:
+        return None
+    mask, seconds, nanoseconds = STATX.unpack(result)
+    return seconds * NS_PER_S + nanoseconds if mask & STATX_BTIME else None

@@ -2,6 +2,7 @@
 
 import os
 import sqlite3
+import subprocess
 import time
 from contextlib import closing
 
@@ -61,3 +62,18 @@ def test_only_a_file_that_is_read_keeps_a_second_instance_from_running(use, is_s
     assert (first.file, first.why_not_twice) == (str(file), "")
     second = look_after(use)
     assert bool(second and second.why_not_twice) == is_state
+
+
+@pytest.mark.parametrize("use", ["appended to", "read and written"])
+@pytest.mark.linux
+def test_a_use_before_the_first_scan_counts_too(use, tmp_path, monkeypatch):
+    birth = subprocess.check_output(["stat", "-c", "%W", tmp_path], text=True)
+    if os.statvfs(tmp_path).f_flag & os.ST_NOATIME or birth.strip() == "0":
+        pytest.skip("this disk does not record reads and births")
+    monkeypatch.setattr("chaosctl.search.application.sharing.descendants", lambda _: [])
+    watcher, (action, is_state) = SharingWatcher([tmp_path]), USES[use]
+    for each in (append, action, append):
+        time.sleep(TICK_S)
+        each(tmp_path / "data")
+
+    assert bool(watcher.look(tmp_path / "run").why_not_twice) == is_state
