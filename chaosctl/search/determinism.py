@@ -25,6 +25,7 @@ from chaosctl.analysis.history.files.folder import (
 )
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.node import seeds
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.pool.local import JobFailure, Pool
@@ -91,8 +92,10 @@ def trace_run(job: SeedJob) -> Trace:
     """Run a job and return its trace."""
     lines: list[_TraceLine] = []
     try:
+        plan = plan_of(job)  # Not traced: only the first seed of a swarm in each process runs the pilot.
+        lines += [_TraceLine("its experiment", line) for line in dump(plan.experiment).splitlines() if job.swarm]
         with _trace_draws(lines):
-            run = run_in_simulation(plan_of(job), None, recorder=_TracingRecorder(lines))
+            run = run_in_simulation(plan, None, recorder=_TracingRecorder(lines))
     except RunError as error:
         lines.append(_TraceLine("its end", str(error)))
     else:

@@ -195,20 +195,20 @@ def _baseline_regressions(name: str, experiment: Experiment) -> Iterator[str]:
         return
     before = baseline.read(path)
 
-    # The other seeds run only if the first ones look worse, to tell a regression from chance.
+    # The other seeds run only if the first ones have changed, to tell a regression from chance.
     other_seeds = baseline.SEEDS[len(SCREENING_SEEDS) :]
     results: list[SeedResult] = []
     for seeds in (SCREENING_SEEDS, other_seeds):
         results += [run_seed(SeedJob(before.experiment, seed)) for seed in seeds]
         now = baseline.from_results(before.experiment, results)
-        has_all_seeds = seeds == other_seeds
-        differences = find_changes(before, now, experiment.expect.tolerance, require_significance=has_all_seeds)
-        if not any(difference.is_worse for difference in differences):
+        changes = find_changes(before, now, experiment.expect.tolerance)
+        if not changes:
             return
 
-    worst = differences[0]
-    why = worst.why or f"from {worst.before} to {worst.now}"
-    yield f"baseline of {name}: {worst.what} ({worst.phase}): {why}"
+    for change in changes:
+        if change.is_worse:
+            why = change.why or f"from {change.before} to {change.now}"
+            yield f"baseline of {name}: {change.what} ({change.phase}): {why}"
 
 
 def _explore_failures(name: str, experiment: Experiment, schedules: int) -> Iterator[str]:

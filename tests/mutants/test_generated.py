@@ -98,7 +98,7 @@ def test_unchanged_pattern_survives_every_stage():
 
 @pytest.mark.conformance
 def test_unit_tests_of_the_judge_run_on_the_changed_copy():
-    mutant = next(each for each in generate_judge_mutants() if each.change.function == "Judge.has_failed")
+    mutant = next(each for each in generate_judge_mutants() if each.change.function == "Case.has_failed")
     assert first_detection(MutationJob(mutant, seeds=0, schedules=0))
 
 

@@ -10,7 +10,7 @@ from functools import cache
 import pytest
 
 from chaosctl.experiment import library
-from tests.conftest import EXPERIMENTS, IS_FULL, ROTATION, ROTATION_DAYS, has_turn, text_of
+from tests.conftest import EXPERIMENTS, IS_FULL, ROTATION, ROTATION_DAYS, has_turn, skip_at_end, text_of
 from tests.services.backends.conftest import need
 
 SAMPLE = [
@@ -73,4 +73,7 @@ def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
     servers = [kind for kind in ("postgresql", "mariadb", "redis") if f'"{kind}"' in text_of(name)]
     need(*servers)
     run = on_processes(name, slowdown=None if servers else SLOWDOWN)  # A real server cannot run slower.
-    assert run.as_expected, run.why
+    verdict = run.finished.verdict
+    # Late clients can miss a short anomaly.
+    is_undecided = verdict.verdict == "unknown" and verdict.why_cites_disturbance
+    assert run.as_expected or (is_undecided and skip_at_end(verdict.disturbance)), run.why

@@ -74,7 +74,7 @@ def test_built_in_experiment_is_deterministic():
     assert not differences
 
 
-@pytest.mark.conformance
+@pytest.mark.thorough
 def test_swarm_is_deterministic():
     jobs = [SeedJob(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(2)]
     assert [difference for _, difference in check_determinism(jobs, workers=2)] == [None] * 2

@@ -32,7 +32,7 @@ def test_database_errors_abort_with_participant_error(name, on_processes):
     rows_by_cause = [row for row in run.finished.metrics["abort-rate"].values if row.phase == "all" and row.extra]
     rate_by_cause = {row.type: row.value for row in rows_by_cause}
     # A busy machine may not get enough transactions prepared at once.
-    assert rate_by_cause["participant-error"] > 0 or skip_at_end(verdict.disturbance)
+    assert rate_by_cause.get("participant-error", 0) > 0 or skip_at_end(verdict.disturbance)
     assert sum(rate_by_cause.values()) == pytest.approx(run.metric("abort-rate"))
 
 
