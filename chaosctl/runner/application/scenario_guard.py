@@ -10,7 +10,6 @@ import subprocess
 from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 
 import trio
 
@@ -63,7 +62,9 @@ class ScenarioGuard:
         self._base_addresses: set[Destination] = set()
         self._outside: set[Destination] = set()
         boundary = Boundary(frozenset(), system.allow, has_private_network=False, reports_peers=False)
-        self._destinations = Destinations(boundary, partial(trio.from_thread.run_sync, self._note))
+        self._destinations = Destinations(
+            boundary, lambda finding, address: trio.from_thread.run_sync(self._note, finding, address)
+        )
         self._starter = ThreadPoolExecutor(1)
         self._filter_fd: int | None = None
 
