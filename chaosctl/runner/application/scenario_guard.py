@@ -1,6 +1,6 @@
 """Keeps a scenario from real servers, as `Guard` does for programs. A fixture may empty the Redis at localhost:6379.
 
-Test tools and browsers also call their makers, and need no answer. So a connection to the outside does not stop the
+Test tools and browsers also send telemetry, which needs no answer. So a connection to the outside does not stop the
 run: it is refused, and the report names it. Under Compose, scenario_network.py does this job.
 """
 

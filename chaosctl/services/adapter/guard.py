@@ -67,7 +67,7 @@ UNREADABLE = Finding("note", "chaosctl may not inspect a process of {node}, so i
 UNGUARDED = Finding(
     "note",
     "On this machine, chaosctl cannot keep your programs from real servers, such as one at localhost:6379. "
-    "It stops when it sees such a connection, but can miss a short one, and sees none of a scenario.",
+    "It stops when it sees such a connection, but can miss a short one. It does not check the scenario.",
 )
 
 

@@ -10,6 +10,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from chaosctl.services.linux.libc import libc
+
 LOCK_FILE_PATTERNS = ("postmaster.pid", "*/postmaster.pid", "*/*/postmaster.pid")
 
 # Lines of postmaster.pid, counted from 0. See PostgreSQL's pidfile.h.
@@ -42,7 +44,7 @@ def _remove_segments(lock_file: Path) -> None:
 
 def _main_segment(line: bytes) -> set[bytes]:
     """Return the segment that has the recorded key now. On macOS, a server has no other, and the machine only 32."""
-    return {b"%d" % ctypes.CDLL(None).shmget(int(key), ctypes.c_size_t(0), 0) for key in line.split()[:1]}
+    return {b"%d" % libc().shmget(int(key), ctypes.c_size_t(0), 0) for key in line.split()[:1]}
 
 
 def _segments_created_by(pid: bytes) -> set[bytes]:
