@@ -348,7 +348,7 @@ class SystemTable(TableWithOptions):
     skip: list[str] = []
     """With `compose`: services that are not started."""
     allow: list[str] = []
-    """Outside addresses that your programs may call, such as `["pypi.org", "*.example.com:443"]`."""
+    """Outside addresses that your programs and your scenario may call, such as `["pypi.org", "*.example.com:443"]`."""
     scenario_network: Literal["own", "shared"] | None = None
     """With `compose`: by default, a scenario has its `own` network, where the published ports lead to the run.
     With `shared`, it has that of this machine, and does not start while one of those ports answers."""

@@ -16,7 +16,8 @@ A metric can get worse in three ways:
 """
 
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import zip_longest
 from statistics import median
 from typing import Any
@@ -33,7 +34,8 @@ from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.values import TomlTable, duration_text, toml_text
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.search.baseline import SEEDS, Baseline, SeedVerdict, from_results, simulate_seeds
-from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, plan_of
+from chaosctl.search.pool.local import JobFailure
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
 from chaosctl.support.text import plural
 
@@ -71,18 +73,23 @@ def compare_with(before: Baseline, experiment: Experiment, file: str, workers: i
     elif not kept:
         comparison.why_unknown = "The baseline has no metrics."
 
-    changes = _measure_changes(replace(before, metrics=kept), experiment, workers, is_edited=bool(edits))
+    simulate = partial(simulate_seeds, experiment, workers=workers)
+    changes = measure_changes(replace(before, metrics=kept), experiment, simulate, is_edited=bool(edits))
     return replace(comparison, worse=len({change.what for change in changes if change.is_worse}), changes=changes)
 
 
-def _measure_changes(
-    before: Baseline, experiment: Experiment, workers: int, *, is_edited: bool
+def measure_changes(
+    before: Baseline,
+    experiment: Experiment,
+    simulate: Callable[[range], list[SeedResult | JobFailure]],
+    *,
+    is_edited: bool,
 ) -> list[BaselineChange]:
     """Run the screening seeds, and the other seeds too if anything has changed."""
     tolerance = experiment.expect.tolerance
-    results = simulate_seeds(experiment, SCREENING_SEEDS, workers)
+    results = simulate(SCREENING_SEEDS)
     if is_edited or find_changes(before, from_results("", results), tolerance):
-        results += simulate_seeds(experiment, SEEDS[len(SCREENING_SEEDS) :], workers)
+        results += simulate(SEEDS[len(SCREENING_SEEDS) :])
     return find_changes(before, from_results("", results), tolerance)
 
 

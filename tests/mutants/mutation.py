@@ -27,7 +27,7 @@ from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
-from chaosctl.search.baseline_changes import SCREENING_SEEDS, find_changes
+from chaosctl.search.baseline_changes import measure_changes
 from chaosctl.search.explore.schedule_job import ScheduleJob, load_with_durations, try_schedule
 from chaosctl.search.explore.schedules import faults_at
 from chaosctl.search.pool.local import JobFailure, Pool
@@ -195,17 +195,11 @@ def _baseline_regressions(name: str, experiment: Experiment) -> Iterator[str]:
         return
     before = baseline.read(path)
 
-    # The other seeds run only if the first ones have changed, to tell a regression from chance.
-    other_seeds = baseline.SEEDS[len(SCREENING_SEEDS) :]
-    results: list[SeedResult] = []
-    for seeds in (SCREENING_SEEDS, other_seeds):
-        results += [run_seed(SeedJob(before.experiment, seed)) for seed in seeds]
-        now = baseline.from_results(before.experiment, results)
-        changes = find_changes(before, now, experiment.expect.tolerance)
-        if not changes:
-            return
+    def simulate(seeds: range) -> list[SeedResult | JobFailure]:
+        """Only this process has the mutant."""
+        return [run_seed(SeedJob(before.experiment, seed)) for seed in seeds]
 
-    for change in changes:
+    for change in measure_changes(before, experiment, simulate, is_edited=False):
         if change.is_worse:
             why = change.why or f"from {change.before} to {change.now}"
             yield f"baseline of {name}: {change.what} ({change.phase}): {why}"
