@@ -18,8 +18,8 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
 from chaosctl.search.baseline_changes import compare_with
-from chaosctl.search.pool.local import core_count
 from chaosctl.support.errors import resolve_all
+from chaosctl.support.machine import core_count
 
 
 @dataclass(frozen=True)

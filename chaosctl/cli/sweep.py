@@ -23,11 +23,12 @@ from chaosctl.reports.searches import sweep_text
 from chaosctl.runner.planning import load_plans
 from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import simulation_pool
-from chaosctl.search.pool.local import JobRunner, core_count
+from chaosctl.search.pool.local import JobRunner
 from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.machine import core_count
 
 DEFAULT_SIMULATED_SEEDS = 100
 DEFAULT_REAL_SEEDS = 10

@@ -1,1 +1,1 @@
-"""What every other package may use: errors, units, text, secrets and the user's code."""
+"""What every other package may use: errors, units, text, secrets, the user's code and the machine's limits."""

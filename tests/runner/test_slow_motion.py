@@ -123,7 +123,7 @@ def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, m
 def test_slowdown_grows_with_nodes_per_cpu(monkeypatch, nodes, cpu_share, slowdown):
     """100 nodes need 100 * 100 * 200 us, or 1 s on two CPUs, within five heartbeats. The margin makes that 15."""
     monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS._replace(cpu_share=cpu_share))
-    monkeypatch.setattr("os.cpu_count", lambda: 2)
+    monkeypatch.setattr(cpu_probe, "core_count", lambda: 2)
     assert cpu_probe.choose_slowdown(timeout_s=HEARTBEAT_S, latency_s=LATENCY_S, node_count=nodes) == slowdown
 
 

@@ -21,9 +21,9 @@ from chaosctl.reports.symbols import symbols_for
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.baseline import FORMAT_VERSION, SEEDS, Baseline, SeedVerdict, from_results, path_of, read
 from chaosctl.search.baseline_changes import compare_with, find_changes
-from chaosctl.search.pool.local import core_count
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.support.errors import BadInput
+from chaosctl.support.machine import core_count
 from tests.conftest import EXPERIMENTS, SHORT_PAXOS
 
 SEED_COUNT = len(SEEDS)

@@ -6,9 +6,10 @@ the system under test only 5 ms.
 """
 
 import math
-import os
 import time
 from typing import NamedTuple
+
+from chaosctl.support.machine import core_count
 
 SAFETY_FACTOR = 1.5
 """Safety factor on measured delays. Unlike the probe, a run has several processes that wait for each other."""
@@ -69,7 +70,7 @@ def _slowdown_for_stalls(stalls: StallSummary, timeout_s: float, latency_s: floa
 
 def _slowdown_for_election(cpu_share: float, timeout_s: float, node_count: int) -> float:
     """Return the slowdown at which the CPUs can carry an election in which every node contacts every other."""
-    available_cpus = (os.cpu_count() or 1) * cpu_share
+    available_cpus = core_count() * cpu_share
     election_s = node_count**2 * ROUND_TRIP_CPU_S / available_cpus
     needed = slowdown_for(election_s, TIMEOUTS_PER_ELECTION * timeout_s)
     return min(MAX_ELECTION_SLOWDOWN, needed)

@@ -1,14 +1,12 @@
 """Tells whether this machine has room for one more instance of an application."""
 
 import os
-import re
 import sys
 import time
-from pathlib import Path
 
 import psutil
 
-from chaosctl.search.pool.local import core_count
+from chaosctl.support.machine import available_bytes, core_count
 
 INSTANCES_PER_CORE = 2
 """An instance mostly waits."""
@@ -28,7 +26,7 @@ class Capacity:
 
     def __init__(self) -> None:
         self.max_instances = min(MAX_INSTANCES, INSTANCES_PER_CORE * core_count())
-        self._bytes_at_start = _available_bytes()
+        self._bytes_at_start = available_bytes()
         self._since_s, self._idle_s = time.monotonic(), _idle_s()
 
     def has_room(self, instance_count: int) -> bool:
@@ -38,9 +36,9 @@ class Capacity:
             return False
         earlier_idle_s = self._idle_s
         self._since_s, self._idle_s = time.monotonic(), _idle_s()
-        bytes_per_instance = max(MIN_INSTANCE_BYTES, (self._bytes_at_start - _available_bytes()) / instance_count)
+        bytes_per_instance = max(MIN_INSTANCE_BYTES, (self._bytes_at_start - available_bytes()) / instance_count)
         is_idle = (self._idle_s - earlier_idle_s) / elapsed_s >= MIN_IDLE_CORES
-        return is_idle and _available_bytes() >= 2 * bytes_per_instance
+        return is_idle and available_bytes() >= 2 * bytes_per_instance
 
 
 def _idle_s() -> float:
@@ -50,14 +48,3 @@ def _idle_s() -> float:
         ours = os.sched_getaffinity(0)
         return sum(core.idle + core.iowait for number, core in enumerate(cores) if number in ours)
     return sum(core.idle for core in cores)
-
-
-def _available_bytes() -> int:
-    """Return the free memory of the machine, or of our container if that has less."""
-    available: int = psutil.virtual_memory().available
-    try:
-        limit, used = (int(Path(f"/sys/fs/cgroup/memory.{name}").read_text()) for name in ("max", "current"))
-        cached = re.findall(r"^inactive_file ([0-9]+)", Path("/sys/fs/cgroup/memory.stat").read_text(), re.MULTILINE)
-    except (OSError, ValueError):  # There is no such file, or it says "max".
-        return available
-    return min(available, limit - used + sum(map(int, cached)))  # Cached files count as used, but give way.

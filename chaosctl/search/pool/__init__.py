@@ -9,7 +9,8 @@ gives a `JobFailure`. So one bad job does not end a search of thousands.
 from collections.abc import Callable
 
 from chaosctl.search.pool.dask import DaskPool
-from chaosctl.search.pool.local import JobRunner, JobT, Pool, ResultT, core_count
+from chaosctl.search.pool.local import JobRunner, JobT, Pool, ResultT
+from chaosctl.support.machine import core_count
 
 
 def simulation_pool(

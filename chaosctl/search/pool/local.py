@@ -164,13 +164,6 @@ class Pool(Generic[JobT, ResultT]):
         return _Worker(process, parent_end)
 
 
-def core_count() -> int:
-    """Return how many cores this process may use."""
-    if hasattr(os, "sched_getaffinity"):  # Only Linux has it.
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
-
-
 @dataclass(frozen=True)
 class _Batch(Generic[JobT]):
     """Jobs that one worker runs. A retry has a single job, and counts the workers that have crashed with it."""

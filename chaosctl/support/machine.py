@@ -1,0 +1,42 @@
+"""How much CPU and memory chaosctl may use.
+
+A container sees all cores and all memory of its host. Its limits, as from `docker run --cpus 2 --memory 4g`, are in the
+files of its cgroup. Versions 2 and 1 of cgroups name them differently.
+"""
+
+import math
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+
+CGROUP = Path("/sys/fs/cgroup")
+
+
+def core_count() -> int:
+    """Return how many cores this process can keep busy. A part of a core counts as one."""
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    match _words("cpu.max") or _words("cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us"):
+        case [quota_us, period_us] if quota_us.isdigit():  # Without a limit, it is "max" or "-1".
+            return min(cores, math.ceil(int(quota_us) / int(period_us)))
+    return cores
+
+
+def available_bytes() -> int:
+    """Return the free memory of the machine, or of our container if that has less."""
+    available: int = psutil.virtual_memory().available
+    version_2 = _words("memory.max", "memory.current", "memory.stat")
+    match version_2 or _words("memory/memory.limit_in_bytes", "memory/memory.usage_in_bytes", "memory/memory.stat"):
+        case [limit, used, *stat] if limit.isdigit():
+            counters = dict(zip(stat[::2], stat[1::2], strict=False))
+            cached = counters.get("inactive_file", 0)  # Cached files count as used, but give way.
+            return min(available, int(limit) - int(used) + int(cached))
+    return available
+
+
+def _words(*file_names: str) -> list[str]:
+    """Return the words in these files of the cgroup, or none if one cannot be read."""
+    with suppress(OSError):
+        return [word for name in file_names for word in (CGROUP / name).read_text().split()]
+    return []
