@@ -3,18 +3,21 @@
     with progress.step("Simulating"):
         progress.advance("12 of 60 s")      # Shows "Simulating: 12 of 60 s".
 
-Nothing is shown unless a command asks for it with `reported_to`.
+No step is shown unless a command asks for it with `reported_to`.
 """
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from functools import cache
 
 Display = Callable[[str], None]
 """Receives the text of the current step, or "" when there is none."""
 
 _display: ContextVar[Display] = ContextVar("display", default=lambda _text: None)
 _step: ContextVar[str] = ContextVar("step", default="")
+_warn: ContextVar[Callable[[str], None]] = ContextVar("warn", default=lambda text: print(text, file=sys.stderr))
 
 
 @contextmanager
@@ -45,3 +48,19 @@ def advance(position: str) -> None:
     if text := _step.get():
         display = _display.get()
         display(f"{text}: {position}")
+
+
+@contextmanager
+def warnings_to(say: Callable[[str], None]) -> Iterator[None]:
+    """Send the warnings inside the block to `say`, and not to stderr."""
+    token = _warn.set(say)
+    try:
+        yield
+    finally:
+        _warn.reset(token)
+
+
+@cache
+def warn(text: str) -> None:
+    """Tell the user once, however often a command loads its experiment."""
+    _warn.get()(text)

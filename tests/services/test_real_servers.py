@@ -15,6 +15,7 @@ from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.linux.connect_filter import can_filter
+from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
 
 pytestmark = pytest.mark.processes
@@ -199,6 +200,7 @@ write(address)
 
 @pytest.mark.thorough
 def test_other_connections_stop_nothing_and_only_an_unguarded_run_warns(server, capsys):
+    progress.warn.cache_clear()
     with socket.create_connection(("127.0.0.1", server.getsockname()[1])):
         notes = notes_of_run("start", HARMLESS_CONNECTIONS)
 

@@ -13,9 +13,7 @@ This runs on raw TOML before validation, so values of the wrong type are skipped
 
 import os
 import re
-import sys
 from collections.abc import Sequence
-from functools import cache
 from pathlib import Path
 
 from chaosctl.experiment.compose.entry import Choice, entry_choices, http_addresses, programs_among, ranked_programs
@@ -36,6 +34,7 @@ from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.validation.service_keys import is_reserved_name
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
+from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import expand
 from chaosctl.support.text import shell_argument
@@ -107,13 +106,17 @@ def _read_project(system: TomlTable, diagnostics: Diagnostics) -> ComposeProject
 
     override = override_file_of(files[0])
     if override and override.resolve() not in map(Path.resolve, with_override_file(files)):
-        _note(f"system.compose names several files, so {override.name} is not read. To use it, add it to that list.")
+        progress.warn(
+            f"system.compose names several files, so {override.name} is not read. To use it, add it to that list."
+        )
 
     environment = system.get("environment")
     variables = environment.items() if isinstance(environment, dict) else ()
     project = read_project(files, {name: expand(value) for name, value in variables if isinstance(value, str)})
     if project.unset_variables:
-        _note(f"These variables are not set, so Compose leaves them empty: {', '.join(project.unset_variables)}.")
+        progress.warn(
+            f"These variables are not set, so Compose leaves them empty: {', '.join(project.unset_variables)}."
+        )
     return project
 
 
@@ -123,12 +126,7 @@ def _note_remote_volumes(services: dict[str, ComposeService], project: ComposePr
         definition = project.settings.get("volumes", {}).get(name) or {}
         has_device = definition.get("driver_opts", {}).get("device", "tmpfs") != "tmpfs"
         if has_device or definition.get("driver", "local") != "local":
-            _note(f'The volume "{name}" starts empty: chaosctl does not use its driver or device.')
-
-
-@cache  # A command loads its experiment several times.
-def _note(text: str) -> None:
-    sys.stderr.write(f"{text}\n")
+            progress.warn(f'The volume "{name}" starts empty: chaosctl does not use its driver or device.')
 
 
 def _advice_to_apply(remedies: Remedies, system: TomlTable, folder: Path) -> str:

@@ -26,6 +26,7 @@ from chaosctl.services.containers.engine import connect_to_engine
 from chaosctl.services.linux.connect_filter import can_filter
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import LEADER_EVENTS, System, load_system
+from chaosctl.support import progress
 from chaosctl.support.errors import BadInput, MissingRequirement
 from chaosctl.support.text import shell_argument
 
@@ -74,7 +75,7 @@ class ServicesSubject(Subject):
         _require_installed_servers(self.experiment, file)
         _check_namespaces(self.experiment, file)
         if any(service.start for service in self.experiment.system.services.values()) and not can_filter():
-            sys.stderr.write(f"{UNGUARDED.template}\n")
+            progress.warn(UNGUARDED.template)
 
     def node_timeouts(self) -> list[TimeLimit]:
         return [TimeLimit(self.system_class.failure_timeout_s, "")]
@@ -161,4 +162,4 @@ def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
         setting = next(chain(packet_settings(experiment), network_keys))
         error = BadInput if sys.platform == "linux" else MissingRequirement
         raise error(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
-    sys.stderr.write(f"Other users of this machine can connect to {system.subject} during the run: {reason}\n")
+    progress.warn(f"Other users of this machine can connect to {system.subject} during the run: {reason}")

@@ -123,6 +123,12 @@ class Waiting(msgspec.Struct, frozen=True, tag=True):
     activity: str
 
 
+class Warned(msgspec.Struct, frozen=True, tag=True):
+    """Report: what the user should know about its machine or its files."""
+
+    text: str
+
+
 class Up(msgspec.Struct, frozen=True, tag=True):
     """Report: the scenario has passed once. With `warm_up`, the instance is ready for trials."""
 
@@ -162,7 +168,7 @@ class Failed(msgspec.Struct, frozen=True, tag=True):
 
 
 Order = Learn | Try | Finish
-Report = Started | Waiting | Up | Shares | Done | Failed
+Report = Started | Waiting | Warned | Up | Shares | Done | Failed
 
 
 def file_digest(file: Path) -> str:
@@ -191,15 +197,16 @@ def main() -> None:
             require_real_processes()
             signal.signal(signal.SIGCONT, link.on_sigcont)
             threading.Thread(target=link.send_pulse, daemon=True).start()
-            plan = _plan(job)
             if job.task == "trials":
+                with progress.warnings_to(lambda text: link.send(Warned(text))):
+                    plan = _plan(job)
                 link.prepare(plan, is_alone=job.is_alone)
                 with progress.reported_to(link.say):
                     run_on_processes(plan, Path(job.results), link.watch, queue=link)
             elif job.task == "run":
-                link.send(Started(str(run_slow_enough(plan, Path(job.results)).folder)))
+                link.send(Started(str(run_slow_enough(_plan(job), Path(job.results)).folder)))
             else:
-                plan.subject.check_machine()
+                _plan(job).subject.check_machine()
     except ChaosctlError as error:
         link.send(Failed(str(error), error.exit_code))
     except KeyboardInterrupt:

@@ -31,14 +31,27 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.runner.portability import why_not_on_this_system
 from chaosctl.search.application.capacity import Capacity
-from chaosctl.search.application.instance import Done, Failed, Finish, Job, Learn, Report, Started, Try, Up, Waiting
+from chaosctl.search.application.instance import (
+    Done,
+    Failed,
+    Finish,
+    Job,
+    Learn,
+    Report,
+    Started,
+    Try,
+    Up,
+    Waiting,
+    Warned,
+)
 from chaosctl.search.application.instances import Cluster, Ended, Instance, LocalInstance, unpack
 from chaosctl.search.application.plan import default_plan, thorough_additions
 from chaosctl.search.application.resume import SavedSearch
 from chaosctl.search.application.sharing import Shares
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import BadInput
-from chaosctl.support.text import printable
+from chaosctl.support.progress import warn, warnings_to
+from chaosctl.support.text import escape_controls, printable
 
 TRIES = 3
 """How often a suspect is repeated at most. A race that shows two times in three then shows in 26 of 27 runs."""
@@ -279,6 +292,9 @@ class Searcher:
                 self._saw_folder(worker, results / Path(folder).resolve().relative_to(results.resolve()))
             case Waiting(activity):
                 worker.activity = activity
+            case Warned(text):
+                with warnings_to(self._progress.say):
+                    warn(escape_controls(text))
             case Up():
                 worker.up = report
             case Shares():
