@@ -199,6 +199,8 @@ class KnownRequest(Record, kw_only=True):
     messages: list[UsualMessage] = []
     messages_if_first: list[UsualMessage] = []
     """For a request that usually writes nothing: those that it causes if it overtakes the one before it."""
+    first_tables: list[str] = []
+    """The tables and keys that it wrote in the scenario's first run, and that gained or lost rows in that run."""
     lock: KnownLock | None = None
     neighbours: dict[str, str] = {}
     """The next requests that touch its data, each with why the two cannot be raced, or ""."""

@@ -7,6 +7,7 @@
     anything else                           a *gap*, which prevents a pass
 
 The other way round, a change without a commit in the traffic is a gap, because no fault has aimed at it.
+So is a request that changes data only in the first run of its scenario: its trials find the work already done.
 """
 
 from collections import defaultdict
@@ -19,6 +20,11 @@ from chaosctl.analysis.trials.rows import Trait
 from chaosctl.experiment.suggestions import join_names
 
 HOW_TO_GO_ON = 'Declare an effect for it in [expect.effects], or add "{}" to expect.ignore.'
+
+ONLY_ONCE = (
+    "{request} changed {table} only in the first run of the scenario, so no trial has tested that write. "
+    'Name its data after $CHAOSCTL_ID. If it only prepares shared data, add "{table}" to expect.ignore.'
+)
 
 VARYING_CALLS = (
     "{request} calls {stub} more or less often even without a fault. That may be the bug, as when two workers take one "
@@ -63,6 +69,12 @@ class Account:
         blind = [
             each.name for each in requests if not (each.name in normal.warm_up.contracts or _changes(normal, each))
         ]
+        later = [*normal.warm_up.idle_changes, *(change for sample in normal.samples for change in sample.changes)]
+        changing = {change.table for change in later}
+        for name in blind:
+            for table in normal.warm_up.request(name).first_tables:
+                if not (is_among(table, changing) or normal.is_ignored(table)):
+                    self.gaps.append(ONLY_ONCE.format(request=name, table=table))
         if blind and len(blind) == len(requests):
             self.gaps.append(
                 "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."

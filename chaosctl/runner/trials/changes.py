@@ -83,6 +83,18 @@ class ChangeWatcher:
         sql = [(service, server) for service, server in self._servers.items() if service not in self._redises]
         return {self._name(service, table) for service, server in sql for table in server.layouts}
 
+    async def count_rows(self) -> Counter[str]:
+        """Read the number of rows in each table, and of Redis keys with each name. Keys that expire do not count."""
+        counts: Counter[str] = Counter()
+        for service, server in self._servers.items():
+            await self._read_server(service)
+            if service in self._redises:
+                counts.update(self._key_name(row) for _table, row in server.rows() if not row["expires"])
+            else:
+                for (table, _number), rows in server.parts.items():
+                    counts[self._name(service, table)] += len(rows)
+        return counts
+
     async def begin(self, own_ids: Collection[str]) -> None:
         """Watch from now on. A row that has only other IDs than these belongs to an earlier request."""
         await self._read_servers()

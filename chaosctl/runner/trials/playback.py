@@ -42,6 +42,8 @@ class Step:
     """The label, with a number if an earlier step has it too: `POST /orders/* #2`."""
     status: str = ""
     """Of its answer without a fault."""
+    first_writes: set[str] = field(default_factory=set)
+    """The tables and keys that were written while the first copy waited for its answer."""
     commits: list[MessageKind] = field(default_factory=list)
     """The lasting changes that it usually asks for or gets confirmed, in their order."""
     work: list[MessageKind] = field(default_factory=list)
@@ -129,8 +131,11 @@ class Playback:
         while requests := await self._next_group(is_first=not steps):
             group = len(steps)
             for each in requests:
-                steps.append(Step(self._scenario, each.name, len(steps), group, each.is_safe, each.is_idempotent))
-                steps[-1].outage_status = (await self.pass_on(each, None)).outage_status
+                step = Step(self._scenario, each.name, len(steps), group, each.is_safe, each.is_idempotent)
+                sent_ns = self._client.clock.now_ns()
+                step.outage_status = (await self.pass_on(each, None)).outage_status
+                step.first_writes.update(*(message.writes for message in self._client.messages_since(sent_ns)))
+                steps.append(step)
         return steps
 
     async def go_to(self, target: Step, *, work_timeout_ns: int = 0) -> Request:

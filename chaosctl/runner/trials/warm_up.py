@@ -71,10 +71,12 @@ class WarmUpRun:
         self._lessons = Lessons()
         self._transcripts: list[Transcript] = []
         self._kinds_of_first_run: set[MessageKind] = set()
+        self._rows_of_first_run: Counter[str] = Counter()  # How many it has added to each table, or removed.
 
     async def discover_steps(self) -> None:
         """Run each scenario once. Raises RunError if one is not usable."""
         self._say("running the scenario once")
+        self._rows_of_first_run.subtract(await self._sampler.watcher.count_rows())
         for scenario in self._sampler.scenarios:
             with closing(self._sampler.start(scenario)) as playback:
                 try:
@@ -97,6 +99,7 @@ class WarmUpRun:
         else:
             await self._background.watch_first()
         self._kinds_of_first_run = self._kinds(self._client.messages_since(0))
+        self._rows_of_first_run.update(await sampler.watcher.count_rows())
         await sampler.backlog.reset()
         unread_stores = UnreadStores(sampler, warm_up)
         for number in range(1, SAMPLE_COUNT + 1):
@@ -323,6 +326,7 @@ class WarmUpRun:
                 f"No fault can aim at a write of {step.name}, because its label is never the same: {kind}."
                 for kind in unreachable_writes([each.messages for each in group], late, self._client)
             ]
+        resized = [table for table, count in self._rows_of_first_run.items() if count]
         return KnownRequest(
             name=step.name,
             status=step.status,
@@ -332,6 +336,7 @@ class WarmUpRun:
             outcome="" if step.scenario.operation else self._observations[step][0].outcome or "",
             has_outcomes=bool(outcomes),
             messages=list(messages.values()),
+            first_tables=sorted(table for table in resized if is_among(table, step.first_writes)),
         )
 
     def _possible_outcomes(self, step: Step) -> list[str]:

@@ -250,11 +250,10 @@ def test_each_planned_trial_is_accounted_for():
 MISSED = RIGHT.fault([], missed="it did not come")
 
 
-def with_cancel(*messages, changes=(), unread=(), **warm_up):
+def with_cancel(*messages, changes=(), unread=(), first=(), **warm_up):
     """Return a run in which the trials of both requests are right."""
-    run = app(
-        [ORDER], others=[KnownRequest(name=CANCEL, messages=list(messages), unread_stores=dict(unread))], **warm_up
-    )
+    cancel = KnownRequest(name=CANCEL, messages=list(messages), unread_stores=dict(unread), first_tables=list(first))
+    run = app([ORDER], others=[cancel], **warm_up)
     return run.sampled([CANCEL], list(changes)).fault([ORDER]).fault(list(changes), requests=[CANCEL])
 
 
@@ -272,6 +271,7 @@ GAPS = {
     "nothing to compare": (app([]).fault([]), {}, "No request changes a table"),
     "all is ignored": (RIGHT, {"expect": {"ignore": ["*"]}}, "No request changes a table"),
     "a server that cannot be read": (SQLITE, {}, "POST /cancel uses app.db, which is a SQLite file."),
+    "fixed data": (with_cancel(first=["refunds"]), {}, "POST /cancel changed refunds only in the first run"),
     "a change without a commit": (with_cancel(changes=[FEED]), {}, "changes feed without a commit"),
     "a write that is rolled back": (
         with_cancel(message(label="INSERT feed", writes=["feed"]), changes=[FEED]),
@@ -321,6 +321,11 @@ def test_commit_needs_one_trial_that_has_happened():
 
 def test_store_that_the_file_ignores_is_no_gap():
     assert explore(SQLITE, expect={"ignore": ["app.db"]}).verdict == "pass"
+
+
+def test_a_first_write_is_no_gap_if_it_is_ignored_or_another_request_explains_the_new_rows():
+    assert explore(with_cancel(first=["refunds"]), expect={"ignore": ["refunds"]}).verdict == "pass"
+    assert explore(with_cancel(first=["orders"])).verdict == "pass"
 
 
 def test_gap_hides_no_failure():

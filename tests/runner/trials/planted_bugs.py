@@ -140,6 +140,11 @@ def ship(db, key):
         record(db, key)
 
 
+def announce(db, key):
+    if not db.execute("SELECT 1 FROM records WHERE thing = %s", [key]).rowcount:
+        record(db, key)
+
+
 def deposit(db, key):
     add = "UPDATE things SET amount = amount + 5 WHERE id = %s"
     try:

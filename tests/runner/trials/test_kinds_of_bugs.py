@@ -98,6 +98,16 @@ def test_the_bug_is_found_and_its_twin_passes_the_regression_test_and_a_search(k
 
 @pytest.mark.conformance
 @pytest.mark.processes
+def test_a_request_with_fixed_data_prevents_a_pass():
+    require("postgresql", "redis")
+    write_application(Kind("", "POST announce/sale", ""), bug=True)
+    result = explore("bugs.toml", "--workers=1")
+    assert result["verdict"] == "unknown"
+    assert "POST /announce/sale changed records only in the first run" in result["why"]
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
 def test_a_scenario_that_expects_to_come_first_is_not_blamed_when_its_double_click_overtakes_it():
     require("postgresql", "redis")
     write_application(Kind("", "POST number/ID | grep 2", ""), bug=False)
