@@ -8,6 +8,7 @@
 
 The other way round, a change without a commit in the traffic is a gap, because no fault has aimed at it.
 So is a request that changes data only in the first run of its scenario: its trials find the work already done.
+Keys that may be a queue are judged by what its worker does. If that does not show, they may be the result: a gap.
 """
 
 from collections import defaultdict
@@ -15,7 +16,7 @@ from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.history.trials import CLIENTS, TIME, Change, KnownRequest, Sample, Trial, UsualMessage
 from chaosctl.analysis.trials.comparison import Comparison
-from chaosctl.analysis.trials.normal import Normal, Scope, is_among
+from chaosctl.analysis.trials.normal import LeftOut, Normal, Scope, is_among
 from chaosctl.analysis.trials.rows import Trait
 from chaosctl.experiment.suggestions import join_names
 
@@ -24,6 +25,12 @@ HOW_TO_GO_ON = 'Declare an effect for it in [expect.effects], or add "{}" to exp
 ONLY_ONCE = (
     "{request} changed {table} only in the first run of the scenario, so no trial has tested that write. "
     'Name its data after $CHAOSCTL_ID. If it only prepares shared data, add "{table}" to expect.ignore.'
+)
+
+UNSEEN_JOB = (
+    "{request} changes {keys}, which chaosctl cannot tell from a queue and does not compare. No other result of a "
+    "worker shows, so neither would a lost job. Get $CHAOSCTL_ID into the name of the key, or declare an effect in "
+    "[expect.effects]. Add only the queue's own keys to expect.ignore."
 )
 
 VARYING_CALLS = (
@@ -54,6 +61,7 @@ class Account:
         if reads := [each.name for each in normal.warm_up.requests if each.is_safe and each.name not in tested]:
             self.notes.append(f"Faults in {join_names(reads)}.")
         self.gaps += unread_stores(normal, tested)
+        self.gaps += _unseen_jobs(normal, requests)
         self._add_blind(normal, requests)
         self._names["Tables that are too large"].update(normal.warm_up.too_large)
         for request in requests:
@@ -173,6 +181,31 @@ def unread_stores(normal: Normal, requests: Sequence[str]) -> Iterator[str]:
     for (name, why), names in users.items():
         if not normal.is_ignored(name):
             yield f"{names[0]} uses {name}, which {why}. A lost write there would not show. {HOW_TO_GO_ON.format(name)}"
+
+
+def _unseen_jobs(normal: Normal, requests: list[KnownRequest]) -> Iterator[str]:
+    """Yield a gap for each request that always changes keys that may be a queue, if nothing else shows its job."""
+    for request in requests:
+        scope, keys_of_samples = normal.scope([request.name]), []
+        for sample in normal.samples_of([request.name]):
+            lasting = (each for each in normal.without_ignored(sample.changes) if not each.is_fleeting)
+            keys_of_samples.append({each.table for each in lasting if scope.why_left_out(each) is LeftOut.QUEUE})
+        keys = set.intersection(*keys_of_samples or [set()])
+        if keys and not _shows_its_job(normal, request):
+            yield UNSEEN_JOB.format(request=request.name, keys=join_names(sorted(keys)))
+
+
+def _shows_its_job(normal: Normal, request: KnownRequest) -> bool:
+    """Return whether a request has a declared effect, or a compared change that may come from a worker."""
+    warm_up, changes = normal.warm_up, _changes(normal, request)
+    if request.name in warm_up.contracts or any(change.store == "effect" for change in changes):
+        return True
+    if all(service.role != "worker" for service in warm_up.services.values()):
+        return bool(changes)  # The worker is a thread of another program.
+    work = [each for each in _committed(request) if warm_up.role_of(each.source) == "worker"]
+    written = {name for each in work for name in each.writes}
+    is_indirect = any(each.is_sql or warm_up.role_of(each.dest) != "server" for each in work)  # A trigger, or a call.
+    return any(is_indirect or is_among(change.table, written) for change in changes)
 
 
 def _committed(request: KnownRequest) -> list[UsualMessage]:

@@ -167,12 +167,12 @@ class Scope:
         return [row for row in rows if not (row.is_fleeting or (row.verb == "gone" and self.is_cache(row)))]
 
     def why_left_out(self, change: Change) -> LeftOut | None:
-        if change.store == "redis" and "{id}" not in change.table and self._may_be_queue(change):
-            return LeftOut.QUEUE
         if self._is_idle(change):
             return LeftOut.IDLE
         if self._is_lease(change):
             return LeftOut.LEASE
+        if change.store == "redis" and "{id}" not in change.table and self._may_be_queue(change):
+            return LeftOut.QUEUE
         if self._is_others(change):
             in_samples = (row for sample in self._samples for row in sample.changes if row.is_foreign)
             if _resembles(change, [*self._sometimes, *in_samples]):

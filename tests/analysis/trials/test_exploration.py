@@ -328,6 +328,33 @@ def test_a_first_write_is_no_gap_if_it_is_ignored_or_another_request_explains_th
     assert explore(with_cancel(first=["orders"])).verdict == "pass"
 
 
+def with_job(*work, changes=()):
+    """Return a run in which the API and a worker write the same key."""
+    writes = [message(source, "broker", "SET doc:*", writes=["doc:*"], commits=True) for source in ("api", "worker")]
+    return with_cancel(*writes, *work, changes=[key("doc:*", None, "done"), *changes], tables=["feed"])
+
+
+@pytest.mark.parametrize("run", [with_job(), with_job(write("feed"), changes=[FEED])], ids=["alone", "beside a row"])
+def test_job_whose_only_result_may_be_a_queue_prevents_a_pass(run):
+    result = explore(run)
+    assert result.verdict == "unknown"
+    assert "POST /cancel changes doc:*, which chaosctl cannot tell from a queue" in result.why
+    assert explore(run, expect={"ignore": ["doc:*"]}).verdict == "pass"
+
+
+@pytest.mark.parametrize(
+    "run",
+    [
+        with_job(structs.replace(write("feed"), source="worker"), changes=[FEED]),
+        with_job(message("worker", "broker", "SET a:*", writes=["a:*"], commits=True), changes=[key("a:{id}", None, 1)]),
+        with_job(message("worker", "bank", "POST /charge", commits=True), changes=[call()]),
+    ],
+    ids=["a row", "a key with the ID", "a call"],
+)
+def test_queue_is_no_gap_if_its_worker_has_another_result(run):
+    assert explore(run).verdict == "pass"
+
+
 def test_gap_hides_no_failure():
     assert explore(NO_FEED, again=NO_FEED, left="a").verdict == "fail"
 
