@@ -176,8 +176,10 @@ class WarmUpRun:
         commits = [[client.kind_of(message) for message in each if message.commits] for each in caused]
         step.commits = [kind for kind in dict.fromkeys(commits[0]) if all(kind in others for others in commits)]
         visible = set().union(*map(self._visible_kinds, observations))
-        step.work = list(filter(visible.__contains__, step.commits))
         detached = set().union(*map(self._detached_kinds, observations))
+        if detached.isdisjoint(visible.intersection(step.commits)):  # Then a key that expires is the only result.
+            visible |= detached & set().union(*map(self._expiring_kinds, observations))
+        step.work = list(filter(visible.__contains__, step.commits))
         step.background_work = list(filter(detached.__contains__, step.work))
         pause_ns = round(PAUSE_FACTOR * self._pause_in_work_ns(caused, commits))
         step.quiet_ns = max(AFTERMATH_NS, pause_ns) if step.is_async else QUIET_NS
@@ -239,6 +241,12 @@ class WarmUpRun:
             return bool(is_about_request or lasting.intersection(map(client.name_of, message.writes)))
 
         return self._kinds(filter(is_visible, observation.messages))
+
+    def _expiring_kinds(self, observation: Observation) -> set[MessageKind]:
+        """Return the messages that write a key which expires, but outlasts a trial."""
+        changes = self._sampler.judge.without_ignored(observation.changes)
+        keys = {change.table for change in changes if change.expires and not change.is_fleeting}
+        return self._kinds(each for each in observation.messages if keys & set(map(self._client.name_of, each.writes)))
 
     def _kinds(self, messages: Iterable[LabelledMessage]) -> set[MessageKind]:
         return set(map(self._client.kind_of, messages))

@@ -1,4 +1,4 @@
-"""One small bug of each kind that `explore` finds. Usage: migrate | api PORT | bank PORT | mail PORT | worker.
+"""One bug of each kind that `explore` finds. Usage: migrate | api PORT | bank PORT | mail PORT | worker | converter.
 
 Each request is `METHOD /ACTION/ID[/ARGUMENT]`, and calls the function ACTION in a transaction. With BUG=0, each
 function is its correct twin. test_kinds_of_bugs.py has the scenarios.
@@ -10,6 +10,7 @@ import smtplib
 import socketserver
 import sys
 import time
+import zlib
 from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -183,6 +184,17 @@ def export(db, key):
     db.execute("INSERT INTO jobs VALUES (%s) ON CONFLICT DO NOTHING", [key])
 
 
+def convert(_db, key):
+    job = f"job:{zlib.crc32(key.encode())}"
+    if cache().set(job, f"{key} waits", nx=True, ex=3600):
+        cache().lpush("todo", job)
+
+
+def convert_next():
+    if job := cache().rpop("todo"):
+        cache().set(job, cache().get(job).replace(b"waits", b"is done"), ex=3600)
+
+
 def work():
     with connect() as db:
         for (key,) in db.execute("SELECT thing FROM jobs FOR UPDATE").fetchall():
@@ -227,10 +239,11 @@ class Mail(socketserver.StreamRequestHandler):
 if sys.argv[1] == "migrate":
     with connect() as database:
         database.execute(SCHEMA)
-elif sys.argv[1] == "worker":
+elif sys.argv[1] in ("worker", "converter"):
+    do_job = work if sys.argv[1] == "worker" else convert_next
     while True:
         with suppress(Exception):
-            work()
+            do_job()
         time.sleep(0.3)
 elif sys.argv[1] == "mail":
     socketserver.ThreadingTCPServer.allow_reuse_address = True

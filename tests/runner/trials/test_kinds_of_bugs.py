@@ -108,6 +108,18 @@ def test_a_request_with_fixed_data_prevents_a_pass():
 
 @pytest.mark.conformance
 @pytest.mark.processes
+def test_a_job_whose_only_result_is_a_key_that_expires_does_not_pass():
+    require("postgresql", "redis")
+    write_application(Kind("", "POST convert/ID", "", "CACHE_URL"), bug=True)
+    worker = with_program(Path(__file__).with_name("planted_bugs.py"), 'worker = { start = [PROGRAM, "converter"] }')
+    Path("bugs.toml").write_text(Path("bugs.toml").read_text() + worker)
+    result = explore("bugs.toml", "--workers=1")
+    assert result["verdict"] == "unknown"
+    assert "POST /convert/* changes job:*, which chaosctl cannot tell from a queue" in result["why"]
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
 def test_a_scenario_that_expects_to_come_first_is_not_blamed_when_its_double_click_overtakes_it():
     require("postgresql", "redis")
     write_application(Kind("", "POST number/ID | grep 2", ""), bug=False)
