@@ -346,7 +346,7 @@ def test_job_whose_only_result_may_be_a_queue_prevents_a_pass(run):
     "run",
     [
         with_job(structs.replace(write("feed"), source="worker"), changes=[FEED]),
-        with_job(message("worker", "broker", "SET a:*", writes=["a:*"], commits=True), changes=[key("a:{id}", None, 1)]),
+        with_job(message("worker", "broker", "SET", writes=["a:*"], commits=True), changes=[key("a:{id}", None, 1)]),
         with_job(message("worker", "bank", "POST /charge", commits=True), changes=[call()]),
     ],
     ids=["a row", "a key with the ID", "a call"],
