@@ -182,7 +182,7 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
         subjects = frozenset().union(*(suspect.cause.subjects for suspect in group))
         name = group[0].cause.name
         causes = (Cause(f"{name} ({number})" if number > 1 else name, subjects) for number in count(1))
-        groups[next(cause for cause in causes if cause not in groups)] = sorted(group, key=rank)
+        groups[next(cause for cause in causes if cause not in groups)] = sorted(group, key=_rank_in_group)
     return groups
 
 
@@ -208,6 +208,12 @@ def rank(suspect: Suspect) -> tuple[object, ...]:
     kinds = "half done" if symptom.harm is Harm.NOT_ATOMIC else symptom.kind, symptom.kind
     severity = tuple(map(get_args(SymptomKind).index, kinds))
     return bool(symptom.doubt), severity, -len(symptom.subjects), suspect.fault.get("kind") == "half-open", suspect.name
+
+
+def _rank_in_group(suspect: Suspect) -> tuple[object, ...]:
+    """If a failover alone shows the bug, an added race only makes it harder to understand."""
+    is_combined = "race" in suspect.fault and suspect.fault.get("until") == "takeover"
+    return bool(suspect.symptom.doubt), is_combined, rank(suspect)
 
 
 def _blame_resets_first(suspects: Sequence[Suspect]) -> list[Suspect]:

@@ -122,6 +122,12 @@ def test_suspects_are_grouped_and_the_worst_come_first(suspects, groups):
     assert [(str(cause), len(group)) for cause, group in group_by_cause(suspects).items()] == list(groups.items())
 
 
+def test_failover_alone_is_shown_before_one_with_a_race():
+    pause = {"kind": "pause", "target": "worker", "until": "takeover"}
+    alone, raced = suspect("doubled", "a", fault=pause), suspect("race", "a", fault=pause | {"race": "twice"})
+    assert list(group_by_cause([raced, alone]).values()) == [[alone, raced]]
+
+
 def test_worst_suspect_leads_its_group():
     suspects = [
         suspect("lost", "a b", name="4"),
