@@ -304,6 +304,10 @@ class WarmUp(Record, kw_only=True):
         """The fencing tokens of all locks. A request that is refused draws one too."""
         return {token for request in self.requests if request.lock for token in request.lock.tokens}
 
+    @property
+    def has_worker(self) -> bool:
+        return any(service.role == "worker" for service in self.services.values())
+
     def role_of(self, service: str) -> str:
         return self.services[service].role if service in self.services else "client"
 

@@ -8,7 +8,7 @@
 
 The other way round, a change without a commit in the traffic is a gap, because no fault has aimed at it.
 So is a request that changes data only in the first run of its scenario: its trials find the work already done.
-Keys that may be a queue are judged by what its worker does. If that does not show, they may be the result: a gap.
+A key that may be a queue is a gap if the worker has no other result, because the key itself may be that result.
 """
 
 from collections import defaultdict
@@ -28,9 +28,9 @@ ONLY_ONCE = (
 )
 
 UNSEEN_JOB = (
-    "{request} changes {keys}, which chaosctl cannot tell from a queue and does not compare. No other result of a "
-    "worker shows, so neither would a lost job. Get $CHAOSCTL_ID into the name of the key, or declare an effect in "
-    "[expect.effects]. Add only the queue's own keys to expect.ignore."
+    "{request} changes {keys}, which chaosctl cannot tell from a queue and does not compare. It sees no other result "
+    "of a worker, so it would miss a lost job. Put $CHAOSCTL_ID in the name of the key, or declare an effect in "
+    "[expect.effects]. If a key only belongs to the queue, add it to expect.ignore."
 )
 
 VARYING_CALLS = (
@@ -200,7 +200,7 @@ def _shows_its_job(normal: Normal, request: KnownRequest) -> bool:
     warm_up, changes = normal.warm_up, _changes(normal, request)
     if request.name in warm_up.contracts or any(change.store == "effect" for change in changes):
         return True
-    if all(service.role != "worker" for service in warm_up.services.values()):
+    if not warm_up.has_worker:
         return bool(changes)  # The worker is a thread of another program.
     work = [each for each in _committed(request) if warm_up.role_of(each.source) == "worker"]
     written = {name for each in work for name in each.writes}

@@ -245,8 +245,7 @@ class Scope:
     @cached_property
     def _queue_keys(self) -> set[str]:
         """The keys at which work is handed on, and those that a script or a worker writes in one step with them."""
-        has_worker = any(service.role == "worker" for service in self._warm_up.services.values())
-        polled = self._warm_up.polled if has_worker else self.queues
+        polled = self._warm_up.polled if self._warm_up.has_worker else self.queues
         keys = {key for key, roles in self._users.items() if key in polled or len(roles) > 1}
         steps = [each.writes for each in self._messages if self._is_bookkeeping(each)]
         while linked := {key for step in steps if not keys.isdisjoint(step) for key in step} - keys:
