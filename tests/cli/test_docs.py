@@ -49,12 +49,7 @@ IN_REAL_TIME = [pytest.mark.processes, pytest.mark.timeout(3600)]
 HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
-ENGLISH_PAGE_COUNT = 13
-MAX_WORDS = 11_850
-"""The budget for all English pages together, so that a newcomer can read them in one sitting."""
-
-
-# Links, size and translation.
+# Links and translation.
 
 
 @pytest.mark.parametrize("page", ALL_PAGES + INDEXES, ids=lambda page: str(page.relative_to(ROOT)))
@@ -78,23 +73,9 @@ def _anchors(page):
     return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
 
 
-def test_the_documentation_has_few_short_pages():
-    english_pages = [page for page in PAGES if page.name != "results.zh.md"]
-    assert len(english_pages) == ENGLISH_PAGE_COUNT
-
-    # Generated tables, the commands of tables and claims, and the reference are looked up, not read.
-    texts = [page.read_text("utf-8") for page in english_pages if page.name != "reference.md"]
-    prose = texts
-    for table in (write_tables.TABLE, write_findings.TABLE, write_application_findings.TABLE):
-        prose = [table.sub("", text) for text in prose]
-    prose = [re.sub(r"\| `chaosctl .+\|$", "", text, flags=re.MULTILINE) for text in prose]
-    assert sum(len(re.findall(r"[^\s|%]+", text)) for text in prose) <= MAX_WORDS
-
-
-def test_the_readme_is_short_and_begins_with_two_commands():
+def test_the_readme_begins_with_two_commands():
     readme = ROOT / "README.md"
     assert [command.text for command in find_commands(readme)[:2]] == ["make demo", "make test"]
-    assert len(readme.read_text("utf-8").split()) < 700
 
 
 def test_claims_have_the_same_verdict_in_both_languages():
