@@ -34,6 +34,7 @@ TABLES: dict[str, type[BaseModel]] = {
     "`[[network.links]]`": model.LinkRule,
     "`[disk]`": model.DiskTable,
     "`[workload]`": model.WorkloadTable,
+    "`[[workload.stages]]`": model.Stage,
     "`[[workload.script]]`": model.ScriptStep,
     "`[[faults]]`": model.FaultTable,
     "`when`": model.When,

@@ -55,6 +55,8 @@ class Catalogue:
     """Returns the msgspec struct of a workload's options."""
     workload_operations: Callable[[str], tuple[str, ...]]
     """Returns the names of a workload's operations, such as "read"."""
+    workload_reads: Callable[[str], Collection[str]]
+    """Returns those of a workload's operations that change nothing."""
     workload_sends: Callable[[str, Mapping[str, Any], str], bool]
     """Given a workload, its options and an operation, returns whether clients send that operation."""
 

@@ -66,5 +66,6 @@ def run_with_control(
 
 def _run_without_faults(run: RunResult, duration_s: float, watch: Watcher | None) -> RunResult:
     assert run.folder is not None, "a run on processes has a folder"
+    duration_s = max(duration_s, run.plan.experiment.workload.stages_s)
     experiment = run.plan.experiment.model_copy(update={"faults": [], "stepwise": False, "duration": duration_s})
     return run_on_processes(make_plan(experiment, run.plan.seed), run.folder / CONTROL_FOLDER, watch)

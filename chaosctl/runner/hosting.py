@@ -166,9 +166,10 @@ def _max_events_per_s(plan: Plan) -> int:
     The limit is generous: it lets every node talk to every other at full speed, and take part in every request.
     """
     workload = plan.experiment.workload
-    requests_per_s = workload.rate
+    requests_per_s = workload.peak_rate
     if requests_per_s is None:
         requests_per_s = workload.client_count(len(plan.subject.serving_nodes)) / MIN_ANSWER_TIME_S
+    requests_per_s *= 1 + workload.retries
     node_count = len(plan.subject.nodes)
     events_per_node = node_count * MAX_EVENTS_PER_LINK + requests_per_s * MAX_EVENTS_PER_REQUEST
     return min(MAX_EVENTS_PER_S, round(node_count * events_per_node))

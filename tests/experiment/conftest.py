@@ -158,5 +158,6 @@ def catalogue() -> Catalogue:
         metric_unit=UNIT_BY_METRIC.__getitem__,
         metric_needs=lambda _name: (),
         metric_types=lambda _name: (),
+        workload_reads=lambda _name: ("read",),
         workload_sends=lambda *_: True,
     )

@@ -69,11 +69,13 @@ def check_network(scope: Scope) -> None:
 
 
 def check_workload(scope: Scope) -> None:
-    """Check that the workload exists, and that each scripted step can run."""
+    """Check that the workload exists, that its keys fit together, and that each scripted step can run."""
     kind = scope.experiment.workload.kind
     if kind is not None and kind not in scope.catalogue.workloads:
         scope.diagnostics.add(("workload", "kind"), unknown_name_text("workload", kind, scope.catalogue.workloads))
     _check_script(scope)
+    if not scope.diagnostics.has_error_at("workload"):
+        _check_load(scope)
 
 
 def check_expect(scope: Scope) -> None:
@@ -130,6 +132,43 @@ def _node_name_error(scope: Scope, name: str, example: str) -> str | None:
 
 
 # The parts of `[workload]` and `[expect]`.
+
+
+def _check_load(scope: Scope) -> None:
+    """Report each key that shapes a load which the experiment does not have, and would thus be ignored."""
+    experiment = scope.experiment
+    workload = experiment.workload
+    given = {"stages": workload.stages, "arrivals": workload.arrivals != "even", "retries": workload.retries}
+    for key in filter(given.get, given):
+        if problem := _why_load_key_is_ignored(scope, key):
+            scope.diagnostics.add(("workload", key), problem, at_key=True)
+
+    if workload.backoff and not workload.retries:
+        scope.diagnostics.add(("workload", "backoff"), "needs `retries`: it is the pause before them.", at_key=True)
+    has_duration = experiment.duration is not None and not scope.diagnostics.has_error_at("duration")
+    if has_duration and workload.stages_s > experiment.duration:
+        problem = f"take {duration_text(workload.stages_s)}, but the workload runs for "
+        advice = f"{duration_text(experiment.duration)}. Raise `duration`."
+        scope.diagnostics.add(("workload", "stages"), problem + advice, at_key=True)
+
+
+def _why_load_key_is_ignored(scope: Scope, key: str) -> str | None:
+    experiment = scope.experiment
+    workload = experiment.workload
+    if workload.script or experiment.trials:
+        return f"has no effect, because clients send only {'the `script`' if workload.script else 'trials'}."
+    if key == "retries" and experiment.has_own_requests:
+        return "repeats only reads, and chaosctl does not know those of your application. Give an operation `retries`."
+    if key == "stages" and workload.rate is None:
+        return "needs `rate`, from which the first stage starts. It may be 0."
+    if experiment.is_closed_loop:
+        return "needs `rate`. Without one, each client sends its next operation as soon as the last has ended."
+    if key == "retries" and scope.workload:
+        catalogue = scope.catalogue
+        reads = catalogue.workload_reads(scope.workload)
+        if not any(catalogue.workload_sends(scope.workload, workload.options, read) for read in reads):
+            return f'repeats only reads, and workload "{scope.workload}" sends none. A write is never sent twice.'
+    return None
 
 
 def _check_script(scope: Scope) -> None:

@@ -24,7 +24,14 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Workload, require_int
+from chaosctl.runner.workloads.workload import Body, Invocation, Options, Outcome, Workload, require_int
+
+
+class FinalReadOptions(Options, frozen=True):
+    """The options of a workload that reads only at the end of the run."""
+
+    def shares(self) -> dict[str, float]:
+        return {"learn": 0, "audit": 0}
 
 
 class Consensus(Workload):
@@ -33,6 +40,7 @@ class Consensus(Workload):
     `learn` returns the value that the node has learned, or null.
     """
 
+    Options = FinalReadOptions
     operations = ("propose", "learn")
     idempotent = frozenset({"learn"})
 
@@ -105,6 +113,7 @@ class Tasks(Workload):
     At the end, an audit of every node returns which run of each task counts.
     """
 
+    Options = FinalReadOptions
     operations = ("task", "audit")
     idempotent = frozenset({"audit"})
 

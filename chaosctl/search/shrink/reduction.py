@@ -16,7 +16,13 @@ from chaosctl.faults.plan import fault_names
 
 SCRIPT_PATH: KeyPath = ("workload", "script")
 
-LISTS_TO_SHORTEN: tuple[KeyPath, ...] = (("faults",), SCRIPT_PATH, ("network", "links"), ("system", "nodes"))
+LISTS_TO_SHORTEN: tuple[KeyPath, ...] = (
+    ("faults",),
+    SCRIPT_PATH,
+    ("workload", "stages"),
+    ("network", "links"),
+    ("system", "nodes"),
+)
 
 KEYS_TO_RESET: tuple[KeyPath, ...] = (
     ("network", "latency"),
@@ -206,7 +212,8 @@ class Reduction:
 
 def with_script(experiment: Experiment, steps: list[ScriptStep]) -> Experiment:
     """Return a copy in which clients send only these operations."""
-    workload = experiment.workload.model_copy(update={"script": steps, "rate": None})
+    without_load = {"rate": None, "stages": [], "arrivals": "even", "retries": 0, "backoff": 0.0}
+    workload = experiment.workload.model_copy(update={"script": steps, **without_load})
     return experiment.model_copy(update={"workload": workload})
 
 

@@ -55,6 +55,7 @@ def pilot_of(experiment_toml: str) -> Pilot:
         "duration": duration,
         "grace": "0s",
         "workload.rate": min(10, 20 / subject.default_grace_s),
+        "workload.stages": [],
         "expect": {},
         "highlight": [],
     }

@@ -1,0 +1,72 @@
+"""When the operations of an open loop are due.
+
+The times depend on the seed alone, and not on the system's answers. A load generator that waits for answers sends least
+while the system is at its worst, and so hides the outage that it should measure. Gil Tene calls this coordinated
+omission ("How NOT to Measure Latency", 2013).
+
+Arrivals are first drawn for a rate of one per second, as *positions*. The rate then stretches them: the arrival at
+position 250 is due when the rate, added up over time, has reached 250 arrivals. A Poisson process stays one under this
+change of time, even while its rate changes (E. Çinlar, "Introduction to Stochastic Processes", 1975, chapter 4).
+"""
+
+from collections.abc import Iterator
+from itertools import accumulate, count
+from math import sqrt
+from random import Random
+
+from chaosctl.experiment.model import WorkloadTable
+from chaosctl.support.units import NS_PER_S, to_ns
+
+ARRIVALS_PER_BLOCK = 4
+
+
+def arrival_times(settings: WorkloadTable, rate: float, random: Random) -> Iterator[int]:
+    """Yield ascending times in nanoseconds, at each of which `settings.burst` operations are due.
+
+    `rate` is the number of operations per second at time 0. The times end only if the last rate is 0.
+    """
+    positions = _poisson_positions(random) if settings.arrivals == "poisson" else _even_positions(random)
+    position = next(positions)
+    start_ns = 0
+    earlier_arrivals = 0.0  # Those of the stages that are over.
+    rate /= settings.burst  # Each arrival starts `burst` operations, so arrivals must be that much rarer.
+
+    for stage in settings.stages:
+        end_rate = stage.rate / settings.burst
+        stage_arrivals = stage.duration * (rate + end_rate) / 2
+        while (arrivals := position - earlier_arrivals) < stage_arrivals:
+            yield start_ns + to_ns(_time_for(arrivals, rate, slope=(end_rate - rate) / stage.duration))
+            position = next(positions)
+        start_ns += to_ns(stage.duration)
+        earlier_arrivals += stage_arrivals
+        rate = end_rate
+
+    while rate:
+        mean_gap_ns = 1 / rate * NS_PER_S
+        yield start_ns + round((position - earlier_arrivals) * mean_gap_ns)
+        position = next(positions)
+
+
+def _even_positions(random: Random) -> Iterator[float]:
+    """Divide time into equal blocks, each with the same number of arrivals at random times.
+
+    At a rate of 100, each block of 40 ms has four. Evenly spaced operations would rarely overlap, and so would find few
+    races. Fully random times do overlap, but the number of operations during an outage would depend on luck. With
+    blocks, operations overlap, and an outage of half the run still meets half of them.
+    """
+    for block in count():
+        for offset in sorted(random.random() for _ in range(ARRIVALS_PER_BLOCK)):
+            yield (block + offset) * ARRIVALS_PER_BLOCK
+
+
+def _poisson_positions(random: Random) -> Iterator[float]:
+    return accumulate(random.expovariate(1) for _ in count())
+
+
+def _time_for(arrivals: float, rate: float, slope: float) -> float:
+    """Return the seconds that so many arrivals take, if the rate rises by `slope` in each second.
+
+    That is the motion under constant acceleration: v² = v₀² + 2as, and the time is the distance over the mean speed.
+    """
+    reached_rate = sqrt(max(0, rate**2 + 2 * slope * arrivals))
+    return 2 * arrivals / (rate + reached_rate) if arrivals > 0 else 0
