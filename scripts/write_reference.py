@@ -101,9 +101,10 @@ def reference() -> str:
     lines += [
         "### Latency",
         "",
-        "The default timeouts of patterns and clients suit a round trip of up to 20 ms: twice the mean of",
-        "`network.latency`, plus `disk.sync`. They are twice as long up to 40 ms, and so on. Link rules and",
-        "faults do not change them. `chaosctl validate` shows them, and names timeouts in the file that are too short.",
+        "The default timeouts of patterns and clients suit a round trip of up to 20 ms: the mean latency there and",
+        "back between the two nodes that are farthest apart, plus `disk.sync`. They are twice as long up to 40 ms, and",
+        "so on. A slow link to clients lengthens only their own timeout. Faults, and link rules for one type of",
+        "message, change no timeout. `chaosctl validate` shows the defaults, and names timeouts that are too short.",
         "",
         '`latency = "100ms"`, or `latency = { distribution = "exponential", mean = "1ms" }`. Distributions:',
         "",

@@ -24,7 +24,7 @@ from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.placement import with_service_names
 from chaosctl.experiment.services.short_form import expand_short_form
-from chaosctl.experiment.timeouts import timeout_factor
+from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse
@@ -100,7 +100,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     diagnostics.raise_if_any()
 
     # On a slow network, the default timeout of clients grows.
-    workload = experiment.workload.for_network(timeout_factor(experiment))
+    workload = experiment.workload.with_default_timeout(Timeouts(experiment, scope.pattern).default_client_timeout_s)
     return experiment.model_copy(update={"workload": workload})
 
 

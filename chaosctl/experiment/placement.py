@@ -22,6 +22,13 @@ class Placement(NamedTuple):
     serving_nodes: tuple[str, ...]
 
 
+def place(system: SystemTable, pattern: Pattern | None) -> Placement:
+    """Return the placement of any system. The nodes of a Maelstrom program have no roles, and all serve clients."""
+    if pattern is not None:
+        return place_pattern(system, pattern)
+    return place_services(system) if system.services else Placement({}, tuple(system.node_names()))
+
+
 def place_pattern(system: SystemTable, pattern: Pattern) -> Placement:
     nodes = system.node_names()
     nodes_by_role = {role: tuple(hosts) for role, hosts in pattern.place(nodes, system.roles).items()}

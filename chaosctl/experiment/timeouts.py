@@ -8,24 +8,35 @@ trips of 100 ms, the defaults become five times as long, so the protocol behaves
     Interval or Pause     50 ms            250 ms
     Duration              50 ms            50 ms
 
+The round trip that counts is the slowest one between two nodes, because after a fault any two may need each other. Two
+kinds of link rules leave the protocol's defaults alone. One for clients only lengthens the timeout of clients. One for
+a single type of message is usually meant to provoke a timeout, so it only leads to advice and to more time to recover.
+
 What the file sets is never changed. If it still had a timeout of 150 ms, that could expire although nothing has failed,
 so `Timeouts.advice` would tell the user to set 750 ms.
 """
 
 from collections.abc import Iterator
+from itertools import combinations, product
 from math import ceil
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.experiment.latency import MIN_LATENCY_S, typical_s
-from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment
+from chaosctl.experiment.latency import MIN_LATENCY_S
+from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment, is_client
+from chaosctl.experiment.placement import place
+from chaosctl.experiment.topology import RoundTrip, Topology
 from chaosctl.experiment.validation.options import duration_options
 from chaosctl.experiment.values import duration_text
 from chaosctl.node.pattern import Interval, Pattern, Pause, Timeout
 
 MAX_LOCAL_ROUND_TRIP_S = 0.02
 """The default timeouts of patterns and clients suit round trips up to this length."""
+
+MAX_CLIENT_ROUND_TRIP_S = 0.25
+"""The default timeout of clients leaves this much time for the way to their node and back."""
 
 TIMEOUTS_IN_A_ROW = 2
 """How often each timeout may expire until a system serves again. An election may fail once, if two nodes compete."""
@@ -38,17 +49,6 @@ LOCAL_FIRST_ELECTION_S = 0.5
 
 MAX_AWAITED_S = 60.0
 """An option that is longer than this and than the experiment means "never", as in `reconcile = "1h"`."""
-
-
-def round_trip_s(experiment: Experiment) -> float:
-    """Return how long an answer from another node takes: there and back, with a disk sync in between."""
-    return 2 * typical_s(experiment.network.latency) + experiment.disk.sync
-
-
-def timeout_factor(experiment: Experiment) -> int:
-    """Return by which factor default timeouts grow on the experiment's network; 1 on a local one."""
-    ratio = round_trip_s(experiment) / MAX_LOCAL_ROUND_TRIP_S
-    return ceil(round(ratio, 6))  # Floating-point error must not lift a whole ratio to the next number.
 
 
 class _Setting(NamedTuple):
@@ -78,19 +78,39 @@ class Timeouts:
 
     def __init__(self, experiment: Experiment, pattern: Pattern | None) -> None:
         self._experiment = experiment
-        self._round_trip_s = round_trip_s(experiment)
-        self._factor = timeout_factor(experiment)
+        placement = place(experiment.system, pattern)
+        topology = Topology(experiment.network, placement.nodes_by_role)
+        node_pairs = list(combinations(experiment.system.node_names(), 2))
+        client_pairs = product(_distinct_clients(experiment), placement.serving_nodes)
+        between_nodes = topology.round_trips(node_pairs)
+        to_clients = topology.round_trips(client_pairs)
+        self.shortest_latency_s = min(round_trip.seconds for round_trip in (*between_nodes, *to_clients)) / 2
+        """The mean latency of the fastest link."""
+        self._round_trip = _slowest(between_nodes, experiment.disk.sync)
+        self._slowest_type = _slowest(topology.round_trips(node_pairs, by_type=True), experiment.disk.sync)
+        """The round trip of the slowest types of messages. It is longer only if a link rule names a type."""
+        self._client_round_trip = _slowest(to_clients, sync_s=0)
+
+        self.factor = _factor(self._round_trip)
+        """By which factor the defaults of the protocol grow; 1 on a local network."""
+        client_factor = max(self.factor, _factor(self._client_round_trip, MAX_CLIENT_ROUND_TRIP_S))
+        self.default_client_timeout_s = client_factor * CLIENT_TIMEOUT_S
         self._has_elections = pattern is not None and pattern.leader_event is not None
-        self._options = _read_options(pattern, experiment.system.options, self._factor) if pattern else {}
+        self._options = _read_options(pattern, experiment.system.options, self.factor) if pattern else {}
         self._client_timeout = _Setting(
             "workload.timeout",
             given_s=experiment.workload.given_timeout,
             local_default_s=CLIENT_TIMEOUT_S,
-            default_s=self._factor * CLIENT_TIMEOUT_S,
+            default_s=self.default_client_timeout_s,
             is_timeout=True,
         )
 
     # The values in this run.
+
+    @property
+    def have_grown(self) -> bool:
+        """Whether any link is so slow that a default is longer than on a local network."""
+        return self.default_client_timeout_s > CLIENT_TIMEOUT_S
 
     @property
     def seconds_by_option(self) -> dict[str, float]:
@@ -110,7 +130,7 @@ class Timeouts:
     def extra_recovery_s(self, local_recovery_s: float) -> float:
         """Return how much longer a pattern may need to recover than with its default options on a local network."""
         # If all default timeouts are five times as long, so is the recovery: it takes four local recoveries longer.
-        grown_defaults_s = (self._factor - 1) * local_recovery_s
+        grown_defaults_s = (self.factor - 1) * local_recovery_s
 
         # The file may set options above their defaults. The recovery may have to wait for each of them in turn.
         awaited_options = [option for option in self._options.values() if not self._means_never(option)]
@@ -118,11 +138,12 @@ class Timeouts:
 
         # The messages of the recovery itself are slower too, compared with the fastest possible round trip.
         fastest_round_trip_s = 2 * MIN_LATENCY_S
-        slower_messages_s = ROUND_TRIPS_IN_A_ROW * (self._round_trip_s - fastest_round_trip_s)
+        slowest_s = max(self._slowest_type.seconds, self._client_round_trip.seconds)
+        slower_messages_s = ROUND_TRIPS_IN_A_ROW * (slowest_s - fastest_round_trip_s)
         return grown_defaults_s + TIMEOUTS_IN_A_ROW * longer_options_s + slower_messages_s
 
     def _means_never(self, option: _Setting) -> bool:
-        return option.value_s > max(self._factor * MAX_AWAITED_S, self._experiment.duration)
+        return option.value_s > max(self.factor * MAX_AWAITED_S, self._experiment.duration)
 
     # What the user should know or change.
 
@@ -136,22 +157,40 @@ class Timeouts:
         """What to change so that the times in the file suit its network; empty if they do."""
         return f"{self._timeout_advice()} {self._first_election_advice()}".strip()
 
+    @property
+    def warning(self) -> str:
+        """Which timeouts of the file expire before any answer can arrive over the slowest link; empty if none does.
+
+        A correct system may still pass its checks then, so every report must say this.
+        """
+        hopeless = [option for option in self._options.values() if self._expires_first(option, self._round_trip)]
+        if not hopeless:
+            return ""
+        names = " and ".join(f'{option.key} = "{duration_text(option.value_s)}"' for option in hopeless)
+        verb = "expires" if len(hopeless) == 1 else "expire"
+        victims = "Elections and requests" if self._has_elections else "Requests"
+        return f"{names} {verb} within {self._text(self._round_trip)}. {victims} that need so slow a link may fail."
+
     def notes(self) -> Iterator[str]:
         """Yield what a user should know before a run: grown defaults, and times that are too short or too long."""
         if grown := [setting for setting in (*self._options.values(), self._client_timeout) if setting.has_grown]:
-            yield f"These timeouts and intervals follow from {self._round_trip_text()}: {_defaults_text(grown)}."
+            cause = self._round_trip if self.factor > 1 else self._client_round_trip
+            yield f"These timeouts and intervals follow from {self._text(cause)}: {_defaults_text(grown)}."
         if self.advice:
             yield self.advice
         for option in filter(self._means_never, self._options.values()):
             yield f'{option.key} is longer than the run, so it means "never". chaosctl does not wait for it.'
 
+    def _expires_first(self, setting: _Setting, round_trip: RoundTrip) -> bool:
+        return setting.is_timeout and setting.value_s <= round_trip.seconds
+
     def _is_too_short(self, setting: _Setting) -> bool:
-        """Return whether the file sets a timeout that may expire although nothing has failed."""
-        if not setting.is_timeout or setting.given_s is None:
-            return False
+        """Return whether a timeout may expire although nothing has failed."""
+        if setting is self._client_timeout and self._expires_first(setting, self._client_round_trip):
+            return True
         # Many timeouts must cover several round trips, and only their default tells how many.
-        is_far_below_default = self._factor > 1 and setting.given_s < setting.default_s / 2
-        return setting.given_s <= self._round_trip_s or is_far_below_default
+        is_far_below_default = setting.is_timeout and self.factor > 1 and setting.value_s < setting.default_s / 2
+        return is_far_below_default or self._expires_first(setting, self._slowest_type)
 
     def _timeout_advice(self) -> str:
         """Say which timeouts to set to which values, if one of them is too short."""
@@ -159,24 +198,52 @@ class Timeouts:
         if not any(map(self._is_too_short, settings)):
             return ""
         # Name every timeout below its default. Otherwise the user would fix one, and only then learn about the next.
-        shortened = [setting for setting in settings if setting.is_timeout and setting.value_s < setting.default_s]
-        return f"Some timeouts are too short for {self._round_trip_text()}. Set {_defaults_text(shortened)}."
+        factor = _factor(self._slowest_type)
+        shortened = []
+        for setting in settings:
+            advised_s = max(setting.default_s, round(factor * setting.local_default_s, 9))
+            if setting.is_timeout and setting.value_s < advised_s:
+                shortened.append(setting._replace(default_s=advised_s))
+        if not shortened:
+            return ""
+        cause = self._slowest_type
+        if shortened == [self._client_timeout]:
+            cause = max(cause, self._client_round_trip, key=attrgetter("seconds"))
+        return f"Some timeouts are too short for {self._text(cause)}. Set {_defaults_text(shortened)}."
 
     def _first_election_advice(self) -> str:
         """Say by how much to delay the faults, if one may come before the first election is over."""
-        if self._factor == 1 or not self._has_elections:
+        if self.factor == 1 or not self._has_elections:
             return ""
         starts = [fault.at.low for fault in self._experiment.faults if fault.at is not None and fault.at.low > 0]
-        election_s = self._factor * LOCAL_FIRST_ELECTION_S
+        election_s = self.factor * LOCAL_FIRST_ELECTION_S
         if not starts or min(starts) >= election_s:
             return ""
         remedy = f'Add {ceil(election_s - min(starts))} s to "duration" and to "at" of each fault.'
         return f"The first election may take {election_s:g} s on this network. {remedy}"
 
-    def _round_trip_text(self) -> str:
-        sync = " with its disk sync" if self._experiment.disk.sync else ""
-        round_trip_ms = round(1000 * self._round_trip_s, 1)
-        return f"a round trip of {round_trip_ms:g} ms{sync}"
+    def _text(self, round_trip: RoundTrip) -> str:
+        """Return a phrase such as "a round trip of 240 ms between n1 and n3"."""
+        has_sync = self._experiment.disk.sync and round_trip is not self._client_round_trip
+        words = (f"{round(1000 * round_trip.seconds, 1):g} ms", round_trip.place, has_sync and "with its disk sync")
+        return "a round trip of " + " ".join(word for word in words if word)
+
+
+def _slowest(round_trips: list[RoundTrip], sync_s: float) -> RoundTrip:
+    """Return how long the slowest answer takes: there and back, with a disk sync in between."""
+    slowest = max(round_trips, key=attrgetter("seconds"))
+    return slowest._replace(seconds=slowest.seconds + sync_s)
+
+
+def _factor(round_trip: RoundTrip, local_s: float = MAX_LOCAL_ROUND_TRIP_S) -> int:
+    ratio = round_trip.seconds / local_s
+    return ceil(round(ratio, 6))  # Floating-point error must not lift a whole ratio to the next number.
+
+
+def _distinct_clients(experiment: Experiment) -> list[str]:
+    """Return the clients that link rules name, and "clients" for all others."""
+    names = {name for rule in experiment.network.links for name in (*rule.sources, *rule.dests)}
+    return ["clients", *sorted(filter(is_client, names))]
 
 
 def _read_options(pattern: Pattern, given: dict[str, Any], factor: int) -> dict[str, _Setting]:

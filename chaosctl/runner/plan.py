@@ -13,7 +13,6 @@ from msgspec.structs import asdict
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.analysis.verdict.machine import SCRIPT_ORDER_KEY
-from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Experiment
 from chaosctl.runner.catalogue import load_workload
 from chaosctl.runner.recording.lateness import TimeLimit, Tolerance
@@ -79,7 +78,7 @@ class Plan:
         stall = timeout
         if can_run_slower and workload.script:
             stall = min(timeout, TimeLimit(MAX_SCRIPT_STALL_S, SCRIPT_ORDER_KEY))
-        return Tolerance(timeout, stall, typical_s(self.experiment.network.latency), can_run_slower)
+        return Tolerance(timeout, stall, self.subject.timeouts.shortest_latency_s, can_run_slower)
 
     # What checks and metrics need to know.
 
@@ -118,6 +117,7 @@ class Plan:
             extra_recovery_s=subject.extra_recovery_s,
             short_timeouts=subject.timeouts.too_short_options,
             timeout_advice=subject.timeouts.advice,
+            timeout_warning=subject.timeouts.warning,
         )
         return subject.describe(info, self.workload)
 

@@ -109,3 +109,61 @@ def test_probes_that_deadlock_each_other_do_not_fail_a_correct_system(simulate):
     overrides = ["system.options.backend=embedded", 'expect.runtimes=["simulation"]', "workload.options.audits=0"]
     run = simulate("two-phase-commit/postgresql-deadlock", overrides=overrides)
     assert run.verdict == "pass", run.why
+
+
+# Link rules.
+
+
+def with_links(*rules, pattern="multi-paxos", options=""):
+    return f"""
+duration = "5s"
+seed = 1
+system = {{ pattern = "{pattern}", nodes = 3, options = {{ {options} }} }}
+workload = {{ rate = 5 }}
+network.links = [{", ".join(f"{{ {rule} }}" for rule in rules)}]
+"""
+
+
+@pytest.mark.parametrize(
+    ("rules", "factor", "client_timeout_s"),
+    [
+        (['from = "acceptor", to = "acceptor", latency = "130ms"'], 13, 13),
+        (['from = ["n1", "n2"], to = "n3", latency = "79ms"'], 4, 4),  # The way back takes 1 ms.
+        (['latency = "130ms"', 'from = "acceptor", to = "acceptor", latency = "2ms"'], 1, 2),
+        (['from = "c2", to = "n1", latency = "999ms"'], 1, 4),
+        (['to = "clients", latency = "100ms"'], 1, 1),
+        (['message = "accept_slot", latency = "130ms"'], 1, 1),
+    ],
+    ids=["role", "one direction", "last rule", "slow client", "clients within their timeout", "one type"],
+)
+def test_defaults_follow_the_slowest_round_trip_that_they_must_cover(rules, factor, client_timeout_s):
+    plan = plan_of(with_links(*rules))
+
+    assert plan.subject.timeouts.seconds_by_option["election_timeout_min"] == pytest.approx(factor * 0.1)
+    assert plan.experiment.workload.timeout == client_timeout_s
+
+
+def test_a_correct_pattern_passes_on_slow_links(simulate):
+    assert simulate(with_links('from = "acceptor", to = "acceptor", latency = "130ms"')).verdict == "pass"
+
+
+def test_a_slow_type_of_message_leads_to_advice_that_works_and_to_no_failure(simulate):
+    text = with_links('message = "promise_log", latency = "250ms"')
+
+    run = simulate(text)
+    assert run.verdict == "unknown"
+    suggested = [f"{key}={value}" for key, value in re.findall(r'((?:system|workload)\S+) = "([\w.]+)"', run.why)]
+    assert simulate(text, overrides=suggested).verdict == "pass"
+
+
+@pytest.mark.parametrize(("latency", "is_warned"), [("120ms", True), ("40ms", False)])
+def test_the_first_screen_says_if_elections_cannot_succeed_in_time(tmp_path, latency, is_warned):
+    """n1 and n2 are a majority, so the run passes in either case."""
+    rules = (f'from = "n3", to = "voter", latency = "{latency}"', f'from = "voter", to = "n3", latency = "{latency}"')
+    options = 'election_timeout_min = "100ms", election_timeout_max = "200ms"'
+    file = tmp_path / "far.toml"
+    file.write_text(with_links(*rules, pattern="raft-election", options=options))
+
+    output = " ".join(CliRunner().invoke(app, ["run", str(file)]).stdout.split())
+    assert "PASS" in output
+    assert ("within a round trip of 240 ms between n1 and n3. Elections" in output) is is_warned

@@ -145,6 +145,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """Options whose timeouts are too short for the network."""
     timeout_advice: str = ""
     """A sentence for the user with better values for `short_timeouts`."""
+    timeout_warning: str = ""
+    """Sentences for the user, if a timeout of the nodes expires before an answer can arrive over some link."""
     is_lossy: bool = False
     """Whether the network loses messages even when no fault is active."""
     repairs_loss: bool = False

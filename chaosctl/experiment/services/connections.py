@@ -111,7 +111,7 @@ def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
     network = experiment.network
     yield from (("network", key) for key in PACKET_KEYS if getattr(network, key))
     for number, rule in enumerate(network.links):
-        if not rule.selects_clients:
+        if rule.selects_nodes:
             yield from (("network", "links", number, key) for key in PACKET_KEYS if getattr(rule, key))
     for number, fault in enumerate(experiment.faults):
         if fault.kind in PACKET_FAULTS and not affects_clients(fault):

@@ -90,7 +90,7 @@ def _check_target(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         return
     if fault.target == []:
         scope.diagnostics.add((*path, "target"), "must name at least one node or role.")
-    for word, word_path in _words_with_paths(fault.target, (*path, "target")):
+    for word, word_path in words_with_paths(fault.target, (*path, "target")):
         _check_target_word(scope, fault, word, word_path)
 
 
@@ -118,7 +118,7 @@ def _check_direction(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         if name not in fields:
             continue
         key = fields[name].alias or name
-        for word, word_path in _words_with_paths(getattr(fault, name), (*path, key)):
+        for word, word_path in words_with_paths(getattr(fault, name), (*path, key)):
             if is_message_fault and means_clients(word):
                 scope.check_endpoint(word, word_path, may_be_leader_or_all=False)
             else:
@@ -265,7 +265,7 @@ def _check_failover(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 # Walking through the keys of a fault.
 
 
-def _words_with_paths(words: str | list[str] | None, path: KeyPath) -> Iterator[tuple[str, KeyPath]]:
+def words_with_paths(words: str | list[str] | None, path: KeyPath) -> Iterator[tuple[str, KeyPath]]:
     """Yield each word with its path, for a key that takes one word or a list."""
     if isinstance(words, list):
         for number, word in enumerate(words):

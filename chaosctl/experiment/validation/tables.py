@@ -11,6 +11,7 @@ from functools import reduce
 from chaosctl.experiment.model import MAX_NODES, is_client
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.faults import words_with_paths
 from chaosctl.experiment.validation.options import reject_dates
 from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, SUBJECT_KEYS, Scope
 from chaosctl.experiment.validation.thresholds import check_threshold
@@ -58,9 +59,11 @@ def check_network(scope: Scope) -> None:
     """Check that each link rule uses valid names and has an effect."""
     for number, rule in enumerate(scope.experiment.network.links):
         path: KeyPath = ("network", "links", number)
-        for key, word in (("from", rule.source), ("to", rule.dest)):
-            if word is not None:
-                scope.check_endpoint(word, (*path, key), may_be_leader_or_all=False)
+        for key, words in (("from", rule.source), ("to", rule.dest)):
+            if words == []:
+                scope.diagnostics.add((*path, key), "is empty. Name a node, or remove this key to select all.")
+            for word, word_path in words_with_paths(words, (*path, key)):
+                scope.check_endpoint(word, word_path, may_be_leader_or_all=False)
         if rule.message is not None:
             scope.check_message(rule.message, (*path, "message"))
         has_effect = any(setting is not None for setting in (rule.latency, rule.loss, rule.duplicate))

@@ -9,7 +9,8 @@ from random import Random
 import msgspec
 
 from chaosctl.experiment.latency import ConstantSampler, Sampler, sampler
-from chaosctl.experiment.model import LinkRule, NetworkTable, is_client
+from chaosctl.experiment.model import NetworkTable
+from chaosctl.experiment.topology import Topology
 from chaosctl.support.units import NS_PER_S, to_ns
 
 LinkEnds = tuple[str, str]
@@ -61,35 +62,35 @@ class Links(dict[tuple[str, str, str], Link]):
     def __init__(self, table: NetworkTable, placement: Mapping[str, Sequence[str]]) -> None:
         super().__init__()
         self._table = table
-        self._placement = placement
+        self._topology = Topology(table, placement)
         self._default_latency = sampler(table.latency)
-        self._rule_latencies = [sampler(rule.latency) if rule.latency else None for rule in table.links]
+        self._is_lossless = False
 
     def make_lossless(self) -> None:
         """Let new links deliver each message exactly once, unless a rule for clients says otherwise."""
-        lossless = {"loss": 0.0, "duplicate": 0.0}
-        rules = [rule if rule.selects_clients else rule.model_copy(update=lossless) for rule in self._table.links]
-        self._table = self._table.model_copy(update=lossless | {"links": rules})
+        self._is_lossless = True
 
     def __missing__(self, key: tuple[str, str, str]) -> Link:
         """Combine the matching link rules. For each property, the last rule that sets it wins.
 
-        A node's messages to itself arrive immediately, unless a rule names that node in both `from` and `to`.
+        A node's messages to itself arrive immediately, unless a rule names only that node in both `from` and `to`.
         """
         source, dest, message_type = key
-        is_loopback = source == dest
-        if is_loopback:
+        topology = self._topology
+        rules = topology.rules_for(topology.end(source), topology.end(dest), message_type)
+        if source == dest:
             link = Link(ConstantSampler(0.0))
+            rules = [rule for rule in rules if rule.sources == rule.dests == [source]]
+        elif self._is_lossless:
+            link = Link(self._default_latency)
         else:
             link = Link(self._default_latency, self._table.loss, self._table.duplicate)
 
-        for rule, latency in zip(self._table.links, self._rule_latencies, strict=True):
-            if is_loopback and not rule.source == rule.dest == source:
+        for rule in rules:
+            if rule.latency is not None:
+                link.latency = sampler(rule.latency)
+            if self._is_lossless and not rule.selects_clients:
                 continue
-            if not self._rule_matches(rule, source, dest, message_type):
-                continue
-            if latency is not None:
-                link.latency = latency
             if rule.loss is not None:
                 link.loss = rule.loss
             if rule.duplicate is not None:
@@ -99,16 +100,3 @@ class Links(dict[tuple[str, str, str], Link]):
             link.fixed_ns = to_ns(link.latency.seconds)
         self[key] = link
         return link
-
-    def _rule_matches(self, rule: LinkRule, source: str, dest: str, message_type: str) -> bool:
-        return (
-            (rule.message is None or rule.message == message_type)
-            and (rule.source is None or self._name_matches(rule.source, source))
-            and (rule.dest is None or self._name_matches(rule.dest, dest))
-        )
-
-    def _name_matches(self, name: str, end: str) -> bool:
-        """Return whether `name` is the name of this sender or receiver, one of its roles, or "clients" for a client."""
-        if name == "clients":
-            return is_client(end)
-        return name == end or end in self._placement.get(name, ())

@@ -48,7 +48,7 @@ class Tolerance(NamedTuple):
     max_harmless_stall: TimeLimit
     """How long a process may lack a CPU before that can change the outcome."""
     latency_s: float
-    """The mean latency of links; at least 1 ms, which timers on real processes need."""
+    """The mean latency of the fastest link; at least 1 ms, which timers on real processes need."""
     can_run_slower: bool
 
 

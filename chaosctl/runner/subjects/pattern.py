@@ -8,7 +8,6 @@ from msgspec.structs import asdict, replace
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.placement import place_pattern
 from chaosctl.faults.targets import target_names
 from chaosctl.node import vocabulary
 from chaosctl.node.event import Event
@@ -61,7 +60,6 @@ class PatternSubject(Subject):
         self._name = system.pattern or ""
         self.pattern = pattern = load_pattern(self._name)
         super().__init__(experiment, pattern)
-        self.placement, self.serving_nodes = place_pattern(system, pattern)
         self.always_answers = isinstance(pattern.roles, AlwaysAnswering)
         self.deployment_class = AlwaysAnsweringDeployment if self.always_answers else PatternDeployment
 

@@ -90,7 +90,7 @@ def _make_carrier(
         # The project's folder may have the results in it, and a container may get a copy of that folder.
         return ContainerProxy(system, ports, Containers(system, results_folders_around(run_folder)))
     if transport_of(experiment) == "packets":
-        return PacketNetwork(nodes, ports, experiment.network, seed)
+        return PacketNetwork(nodes, ports, experiment.network, system.nodes_by_service_role(), seed)
     # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
     is_private = system_class.is_private and any(service.kind for service in system.services.values())
     return TcpProxy(nodes, ports, is_private=is_private)

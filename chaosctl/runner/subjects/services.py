@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.placement import place_services
 from chaosctl.experiment.services.connections import packet_settings, transport_of
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
@@ -36,10 +35,6 @@ class ServicesSubject(Subject):
 
     leaves_data = False  # A service may write hundreds of megabytes.
     router_class = AdapterRouter
-
-    def __init__(self, experiment: Experiment) -> None:
-        super().__init__(experiment)
-        self.placement, self.serving_nodes = place_services(experiment.system)
 
     @cached_property
     def system_class(self) -> type[System]:

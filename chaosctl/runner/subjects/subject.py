@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.placement import NodesByRole
+from chaosctl.experiment.placement import place
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.node.pattern import Pattern
 from chaosctl.runner.cluster.backends import BackendState
@@ -60,9 +60,7 @@ class Subject:
     def __init__(self, experiment: Experiment, pattern: Pattern | None = None) -> None:
         self.experiment = experiment
         self.nodes = tuple(experiment.system.node_names())
-        self.placement: NodesByRole = {}
-        self.serving_nodes = self.nodes
-        """The nodes that clients talk to."""
+        self.placement, self.serving_nodes = place(experiment.system, pattern)
         self.timeouts = Timeouts(experiment, pattern)
 
     # Defaults.

@@ -18,7 +18,6 @@ from typing import Any
 
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, Table
-from chaosctl.experiment.timeouts import timeout_factor
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
 from chaosctl.node.pattern import Pattern
@@ -113,7 +112,7 @@ def _offers(text: str, fixed_keys: tuple[str, ...]) -> Choices:
     offered = {**CHOICES, **rates, **load_workload(subject.workload_kind).swarm, **pattern.swarm}
     if (slowness := ceil(pilot_of(text).pace_s / MAX_PACE_OF_RATES_S)) > 1:
         offered["workload.rate"] = [round(rate / slowness, 3) for rate in offered["workload.rate"]]
-    if timeout_factor(experiment) > 1:  # The offered times suit only a local network.
+    if subject.timeouts.have_grown:  # The offered times suit only a local network.
         fixed_keys += ("workload.timeout", *(f"system.options.{name}" for name in subject.timeouts.seconds_by_option))
 
     offers = {}

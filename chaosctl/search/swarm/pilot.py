@@ -12,7 +12,6 @@ from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.load import load
-from chaosctl.experiment.timeouts import timeout_factor
 from chaosctl.experiment.values import toml_text
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.catalogue import catalogue
@@ -63,7 +62,7 @@ def pilot_of(experiment_toml: str) -> Pilot:
     plan = make_plan(load(experiment_toml, catalogue(), overrides=overrides), seed=0)
     recording = record_in_memory(plan, messages_wanted=False)
 
-    default_s = DEFAULT_PACE_S * timeout_factor(plan.experiment)
+    default_s = DEFAULT_PACE_S * subject.timeouts.factor
     takeovers_s = _takeovers_s(recording)
     timeouts_s = [each for each in subject.timeouts.timeouts_s if each < subject.default_grace_s]
     pace_s = median(takeovers_s or timeouts_s or [default_s])

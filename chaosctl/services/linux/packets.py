@@ -18,6 +18,7 @@ from typing import Any
 import trio
 
 from chaosctl.experiment.model import NetworkTable
+from chaosctl.experiment.placement import NodesByRole
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.services.linux import switch
@@ -56,9 +57,16 @@ class PacketNetwork(Carrier):
     Every node has the ports `port_numbers`.
     """
 
-    def __init__(self, nodes: Sequence[str], port_numbers: Sequence[int], network: NetworkTable, seed: int) -> None:
+    def __init__(
+        self,
+        nodes: Sequence[str],
+        port_numbers: Sequence[int],
+        network: NetworkTable,
+        nodes_by_role: NodesByRole,
+        seed: int,
+    ) -> None:
         ip_addresses = {node: node_ip_address(number) for number, node in enumerate(nodes, start=1)}
-        self._setup = Setup(network, ip_addresses, seed)
+        self._setup = Setup(network, nodes_by_role, ip_addresses, seed)
         self._handles: dict[Effect, int] = {}  # The switch's number for each active effect.
 
         self.port_mappings = {}

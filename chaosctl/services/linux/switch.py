@@ -27,6 +27,7 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.experiment.model import NetworkTable
+from chaosctl.experiment.placement import NodesByRole
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery, Network
@@ -68,6 +69,8 @@ class Setup(msgspec.Struct):
     """The runner's first message."""
 
     network: NetworkTable
+    nodes_by_role: NodesByRole
+    """A link rule may name a service."""
     ip_addresses: dict[str, str]
     """By node."""
     seed: int
@@ -142,7 +145,7 @@ class Switch:
     """An event loop that reads packets, queues them until they are due, and delivers them."""
 
     def __init__(self, setup: Setup, interfaces: dict[str, NodeInterface], runner: Connection) -> None:
-        self._network = Network(setup.network, {}, random_stream(setup.seed, "packets"))
+        self._network = Network(setup.network, setup.nodes_by_role, random_stream(setup.seed, "packets"))
         self._interfaces = interfaces
         self._runner = runner
         self._node_by_ip = {inet_aton(address): node for node, address in setup.ip_addresses.items()}

@@ -95,8 +95,14 @@ def test_last_matching_rule_wins_per_property() -> None:
         ({"from": "c1"}, ("c2", "n1"), False),
         ({"message": "accept"}, ("n1", "n2", "accept"), True),
         ({"message": "accept"}, ("n1", "n2", "prepare"), False),
+        ({"from": ["n1", "clients"], "to": ["n2", "n4"]}, ("n1", "n4"), True),
+        ({"from": ["n1", "clients"], "to": ["n2", "n4"]}, ("c7", "n2"), True),
+        ({"from": ["n1", "clients"], "to": ["n2", "n4"]}, ("n2", "n1"), False),
     ],
-    ids=["to the role", "from the role", "that client", "another client", "that type", "another type"],
+    ids=[
+        *("to the role", "from the role", "that client", "another client", "that type", "another type"),
+        *("node in a list", "client in a list", "the way back"),
+    ],
 )
 def test_rule_matches_by_node_role_client_and_message(
     rule: dict[str, Any], ends: tuple[str, ...], matches: bool

@@ -124,7 +124,7 @@ with socket.create_connection((sys.argv[1], 80)) as first:
 def test_a_power_cut_drops_unsent_data(loses_power, arrives):
     """The operating system of a killed process still sends what it has written; a machine without power does not."""
     with (
-        PacketNetwork(["n1", "n2"], [80], NetworkTable(), seed=1) as network,
+        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n1", POWER_CUT_RECEIVER) as receiver,
         run_in_namespace(network, "n2", POWER_CUT_SENDER) as sender,
     ):
@@ -150,7 +150,7 @@ def run_in_namespace(network, node, program):
 @pytest.mark.usefixtures("mark")
 def test_a_reset_breaks_a_connection_on_both_sides_and_refuses_new_ones():
     with (
-        PacketNetwork(["n1", "n2"], [80], NetworkTable(), seed=1) as network,
+        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n1", RESET_SERVER) as server,
     ):
         with run_in_namespace(network, "n2", RESET_CLIENT) as client:
