@@ -14,6 +14,7 @@ from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from chaosctl.experiment.latency import ConstantSampler, sampler
 from chaosctl.experiment.model import Latency, Match, Race, Until, When
+from chaosctl.experiment.targets import Target, TargetField, target_names
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share
 from chaosctl.faults.control import Control
@@ -23,15 +24,14 @@ from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage, smtp
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import (
-    Target,
     is_among,
     is_leader_missing,
     is_single_name,
     name_matcher,
+    resolve_both_ends,
     resolve_ends,
     resolve_target,
     sort_nodes,
-    target_names,
 )
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -53,10 +53,10 @@ class LinkFault(Fault):
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
-    source: str | list[str] | None = Field(None, alias="from")
+    source: TargetField | None = Field(None, alias="from")
     """Sender or senders: nodes, `clients`, or one client, such as `c1`."""
-    dest: str | list[str] | None = Field(None, alias="to")
-    """Receiver or receivers, like `from`."""
+    dest: TargetField | None = Field(None, alias="to")
+    """Receiver or receivers, like `from`. If either end is drawn, as `random` is, the two are different nodes."""
     message: str | None = None
     """Only messages of this type."""
     match: Match | None = None
@@ -170,8 +170,14 @@ class LinkFault(Fault):
 
     def _aim_by_from_and_to(self, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         """Select by `from` and `to`. A key that is left out matches every sender or receiver."""
-        sources = resolve_ends(self.source, control) if self.source is not None else None
-        dests = resolve_ends(self.dest, control) if self.dest is not None else None
+        sources: frozenset[str] | None = None
+        dests: frozenset[str] | None = None
+        if self.source is not None and self.dest is not None:
+            sources, dests = resolve_both_ends(self.source, self.dest, control)
+        elif self.source is not None:
+            sources = resolve_ends(self.source, control)
+        elif self.dest is not None:
+            dests = resolve_ends(self.dest, control)
         occurrence.targets = sort_nodes({*(sources or ()), *(dests or ())}, control)
         if sources is not None:
             occurrence.details["from"] = sorted(sources)
@@ -194,7 +200,8 @@ class LinkFault(Fault):
 class Delay(LinkFault):
     """Delays messages, in addition to the latency of the link.
 
-    Without `amount` and `latency`, it holds messages back `until` something happens.
+    Without `amount` and `latency`, it holds messages back for its `duration`, or `until` something happens. Then they
+    all arrive, in order. FoundationDB calls this clogging, and turmoil hold and release.
     """
 
     can_hit_one_message = True
@@ -216,22 +223,26 @@ class Delay(LinkFault):
     def _check_amount(self) -> Self:
         if self.amount is not None and self.latency is not None:
             raise ValueError("a delay has an `amount` or a `latency`, not both.")
-        if self.amount is None and self.latency is None and self.until is None and not self.race:
-            raise ValueError('needs `amount`, such as "100ms". Or use `latency` or `until`.')
+        if self.holds_messages() and self.duration is None and self.until is None:
+            raise ValueError('needs `amount`, such as "100ms", or `latency`. A hold needs `duration` or `until`.')
         if isinstance(self.until, str) and bool(self.race) != (self.until in ("lock-expiry", "poll")):
             problem = "cannot have `race`" if self.race else 'needs a second request, such as race = "twice"'
             raise ValueError(f'until = "{self.until}" {problem}.')
         return self
 
+    def holds_messages(self) -> bool:
+        is_timed = self.amount is not None or self.latency is not None
+        return not (is_timed or self.race or isinstance(self.until, str))
+
     def impose(self, effect: Effect) -> None:
-        if self.amount is not None:
+        if self.holds_messages():
+            effect.held = True
+        elif self.amount is not None:
             effect.delay = self.amount.draw
         elif self.latency is not None:
             effect.delay = sampler(self.latency)
-        elif self.race or isinstance(self.until, str):
-            effect.delay = ConstantSampler(RACE_DELAY_S)
         else:
-            effect.held = True
+            effect.delay = ConstantSampler(RACE_DELAY_S)
 
 
 class Loss(LinkFault):

@@ -13,12 +13,13 @@ from typing import Literal, NamedTuple, Self
 
 from pydantic import ConfigDict, Field, model_validator
 
+from chaosctl.experiment.targets import EntryField, TargetField
 from chaosctl.experiment.validation.scope import MAELSTROM_SERVICES
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.occurrence import Occurrence
-from chaosctl.faults.targets import is_leader_missing, resolve_groups, resolve_target
+from chaosctl.faults.targets import is_leader_missing, resolve_both_ends, resolve_groups, resolve_target, sort_nodes
 
 Cut = tuple[str, str]
 """A blocked link: (sender, receiver)."""
@@ -31,6 +32,8 @@ class _Layout(NamedTuple):
     targets: Sequence[str] = ()
     sides: Sequence[list[str]] = ()
     """The groups of nodes, if there are several and no node is in two of them."""
+    ends: tuple[list[str], list[str]] | None = None
+    """The two ends of the shape `link`."""
 
 
 class Partition(Fault):
@@ -42,6 +45,7 @@ class Partition(Fault):
 
     - `isolate`: each `target` is alone.
     - `one-way`: messages from `from` to `to` are lost. The other direction works.
+    - `link`: `from` and `to` cannot reach each other, but both reach all other nodes. The default of each is `random`.
     - `bridge`: two halves. Only `target` reaches both.
     - `star`: each node reaches only `target`.
     - `chain`: each node reaches only its neighbours. `target` is the first node.
@@ -53,22 +57,24 @@ class Partition(Fault):
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
     kind: Literal["partition"] = "partition"
-    groups: list[list[str]] | None = Field(None, min_length=1)
+    groups: list[list[EntryField]] | None = Field(None, min_length=1)
     """Nodes that still reach each other."""
-    shape: Literal["one-way", "isolate", "bridge", "ring", "star", "chain"] | None = None
-    """`one-way`, `isolate`, `bridge`, `ring`, `star` or `chain`."""
-    source: str | list[str] | None = Field(None, alias="from")
-    """With `one-way`: senders whose messages are lost."""
-    dest: str | list[str] | None = Field(None, alias="to")
-    """With `one-way`: receivers that miss them."""
+    shape: Literal["one-way", "link", "isolate", "bridge", "ring", "star", "chain"] | None = None
+    """`one-way`, `link`, `isolate`, `bridge`, `ring`, `star` or `chain`."""
+    source: TargetField | None = Field(None, alias="from")
+    """With `one-way`: senders whose messages are lost. With `link`: one end."""
+    dest: TargetField | None = Field(None, alias="to")
+    """With `one-way`: receivers that miss them. With `link`: the other end."""
 
     @model_validator(mode="after")
     def _check_one_shape(self) -> Self:
         if (self.groups is None) == (self.shape is None):
             raise ValueError('a partition needs either `groups` or a `shape`, such as "isolate".')
         has_ends = self.source is not None or self.dest is not None
-        if has_ends != (self.shape == "one-way"):
-            raise ValueError('shape = "one-way" needs `from`, `to` or both. Other partitions have neither.')
+        if has_ends != (self.shape == "one-way") and self.shape != "link":
+            raise ValueError('shape = "one-way" needs `from`, `to` or both. Only shape = "link" has these keys too.')
+        if self.target is not None and self.shape == "link":
+            raise ValueError('a partition with shape = "link" has no `target`. Name its ends in `from` and `to`.')
         if self.target is not None and (self.groups is not None or self.shape in ("one-way", "ring")):
             form = f'shape = "{self.shape}"' if self.shape else "`groups`"
             raise ValueError(f"a partition with {form} has no `target`. Remove this key.")
@@ -87,6 +93,8 @@ class Partition(Fault):
         occurrence.groups = list(layout.sides)
         occurrence.cuts = [[source, dest] for source, dest in layout.cuts]
         occurrence.details = {"shape": self.shape or "groups"}
+        if layout.ends is not None:
+            occurrence.details["from"], occurrence.details["to"] = layout.ends
         occurrence.effect = _blocking_effect(layout, control)
         return None if layout.cuts else "it had no link to block"
 
@@ -96,20 +104,29 @@ class Partition(Fault):
             return _Layout(cuts_between(groups), sides=_disjoint_sides(groups, control))
         if self.shape == "one-way":
             return self._lay_out_one_way(control)
+        if self.shape == "link":
+            return self._lay_out_link(control)
         if self.shape == "ring":
             return _Layout(ring_cuts(_shuffled(list(control.nodes), control)))
         return self._lay_out_around_target(control)
 
     def _lay_out_one_way(self, control: Control) -> _Layout:
         """Block one direction. A missing `from` or `to` means all other nodes."""
-        dest = "rest" if self.dest is None else self.dest
-        if self.source is None:
-            receivers = resolve_target(dest, control)
-            senders = resolve_target("rest", control, taken=receivers)
-        else:
-            senders = resolve_target(self.source, control)
-            receivers = resolve_target(dest, control, taken=senders)
+        senders, receivers = self._resolve_ends(control, default="rest")
         return _Layout(one_way_cuts(senders, receivers), targets=senders)
+
+    def _lay_out_link(self, control: Control) -> _Layout:
+        left, right = self._resolve_ends(control, default="random")
+        cuts = dict.fromkeys(one_way_cuts(left, right) + one_way_cuts(right, left))
+        return _Layout(list(cuts), targets=sort_nodes(left + right, control), ends=(left, right))
+
+    def _resolve_ends(self, control: Control, default: str) -> tuple[list[str], list[str]]:
+        """Return the nodes of `from` and of `to`. A key that is left out means `default`, and chooses last."""
+        if self.source is None:
+            receivers, senders = resolve_both_ends(self.dest or default, default, control)
+        else:
+            senders, receivers = resolve_both_ends(self.source, self.dest or default, control)
+        return sort_nodes(senders, control), sort_nodes(receivers, control)
 
     def _lay_out_around_target(self, control: Control) -> _Layout:
         """Build one of the shapes that have a target. The other nodes take their places in random order."""

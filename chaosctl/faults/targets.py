@@ -2,7 +2,7 @@
 
 A target lists *single names*, roles, and *keywords* such as `leader` and `random`. For example, `["leader", "random"]`
 stands for the current leader and one other node. A single name stands for itself: a node, a server, a client, or a
-Maelstrom service such as `lin-kv`.
+Maelstrom service such as `lin-kv`. `{ random = "worker" }` draws one node of those that its names stand for.
 
 Most functions here resolve a target once. `name_matcher` is for triggers and message filters, which instead test each
 sender or receiver as it comes.
@@ -13,6 +13,7 @@ Random choices use `control.random` and lists in a fixed order, so the same seed
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from chaosctl.experiment.model import is_client
+from chaosctl.experiment.targets import Target, TargetEntry, target_entries, target_names
 from chaosctl.experiment.validation.scope import FOLLOWER, GENERIC_TARGETS, LEADER_TARGETS, MAELSTROM_SERVICES
 from chaosctl.faults.control import Control
 from chaosctl.node.pattern import majority
@@ -21,23 +22,20 @@ from chaosctl.support.errors import BadInput
 TARGET_KEYWORDS = (*LEADER_TARGETS, FOLLOWER, *GENERIC_TARGETS, "rest")
 """The keywords that stand for nodes."""
 
-Target = str | Sequence[str]
-"""One name or keyword, or a list of them."""
-
 
 def resolve_target(target: Target, control: Control, taken: Collection[str] = ()) -> list[str]:
     """Return the nodes that a target currently stands for, sorted by `sort_nodes`. The list may be empty.
 
-    `follower`, `random`, `minority`, `majority` and `rest` avoid the nodes in `taken` and those of earlier entries of
-    the target. Raises BadInput for an unknown name.
+    Random choices, `follower`, `minority`, `majority` and `rest` avoid the nodes in `taken` and those of earlier
+    entries of the target. Raises BadInput for an unknown name.
     """
     chosen: set[str] = set()
-    for name in target_names(target):
-        chosen |= set(_resolve_name(name, control, taken={*taken, *chosen}))
+    for entry in target_entries(target):
+        chosen |= set(_resolve_entry(entry, control, taken={*taken, *chosen}))
     return sort_nodes(chosen, control)
 
 
-def resolve_groups(groups: Iterable[Sequence[str]], control: Control) -> list[list[str]]:
+def resolve_groups(groups: Iterable[Sequence[TargetEntry]], control: Control) -> list[list[str]]:
     """Resolve the groups of a partition. The remaining nodes form a last group, and empty groups are dropped."""
     resolved: list[list[str]] = []
     named: set[str] = set()
@@ -49,19 +47,33 @@ def resolve_groups(groups: Iterable[Sequence[str]], control: Control) -> list[li
     return [group for group in resolved if group]
 
 
-def resolve_ends(target: Target, control: Control) -> frozenset[str]:
+def resolve_ends(target: Target, control: Control, taken: Collection[str] = ()) -> frozenset[str]:
     """Resolve the senders (`from`) or receivers (`to`) of a fault. Names that mean no node stay unchanged."""
-    names = target_names(target)
-    node_names = [name for name in names if name in (*control.nodes, *control.placement, *TARGET_KEYWORDS)]
-    other_names = [name for name in names if name not in node_names]
-    return frozenset(resolve_target(node_names, control) + other_names)
+    node_names = (*control.nodes, *control.placement, *TARGET_KEYWORDS)
+    entries = target_entries(target)
+    other_names = [entry for entry in entries if isinstance(entry, str) and entry not in node_names]
+    node_entries = [entry for entry in entries if entry not in other_names]
+    return frozenset(resolve_target(node_entries, control, taken) + other_names)
 
 
-def target_names(target: Target | None) -> list[str]:
-    """Return the target's names and keywords as a list."""
-    if target is None:
-        return []
-    return [target] if isinstance(target, str) else list(target)
+def resolve_both_ends(source: Target, dest: Target, control: Control) -> tuple[frozenset[str], frozenset[str]]:
+    """Return the senders and the receivers of a fault. A node that one end chooses differs from those of the other.
+
+    No fault separates a node from itself, so `from = "random", to = "leader"` would do nothing if it drew the leader.
+    The ends overlap only if they must, as with `from = "random", to = "all"`. One is empty if it has no node left.
+    """
+    senders = resolve_ends(source, control)
+    receivers = resolve_ends(dest, control, taken=senders)
+    if receivers and senders.isdisjoint(receivers):
+        return senders, receivers
+
+    # The senders took a node that the receivers need. So the receivers choose first.
+    free_receivers = resolve_ends(dest, control)
+    other_senders = resolve_ends(source, control, taken=free_receivers)
+    if other_senders:
+        return other_senders, free_receivers
+    has_link = len(senders | free_receivers) > 1
+    return senders, (free_receivers if has_link else frozenset())
 
 
 def is_among(name: str, ends: frozenset[str]) -> bool:
@@ -107,6 +119,13 @@ def is_single_name(name: str, control: Control) -> bool:
 def _single_targets(control: Control) -> tuple[str, ...]:
     """Return all single names but those of clients, which cannot be a target."""
     return (*control.nodes, *control.servers, *MAELSTROM_SERVICES)
+
+
+def _resolve_entry(entry: TargetEntry, control: Control, taken: Collection[str]) -> Collection[str]:
+    if isinstance(entry, str):
+        return _resolve_name(entry, control, taken)
+    candidates = [node for node in resolve_target(entry.names, control, taken) if node not in taken]
+    return _sample("random", candidates, control)
 
 
 def _resolve_name(name: str, control: Control, taken: Collection[str]) -> Collection[str]:

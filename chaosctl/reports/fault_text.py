@@ -286,6 +286,12 @@ def _describe_partition(row: FaultRow, all_nodes: Sequence[str], roles: Roles, *
         centre = name_nodes(row.targets[:1])
         return f"{subject} {PARTITION_SHAPES[shape].format(centre)}"
 
+    if shape == "link":
+        left, right = (name_nodes(row.details[end], roles) for end in ("from", "to"))
+        if len(row.targets) == 2:
+            return f"{subject} blocks the link between {left} and {right}"
+        return f"{subject} blocks the links of {left} with {right}"
+
     groups = row.groups or sides_of({(source, dest) for source, dest in row.cuts}, all_nodes)
     if row.groups or len(groups) == 2:
         return f"{subject} {_split_phrase(groups, roles)}"

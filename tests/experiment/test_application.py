@@ -120,6 +120,8 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         ('faults=[{ kind = "crash", target = "workr" }]', 'Did you mean "worker"'),
         ('faults=[{ kind = "loss", target = "db" }]', "Use a reset"),
         ('faults=[{ kind = "delay", target = "db" }]', "needs `amount`"),
+        ('faults=[{ kind = "delay", message = "COMMIT", duration = "1s" }]', 'needs `amount` to delay "COMMIT"'),
+        ('faults=[{ kind = "crash", target = { random = "workr" } }]', 'Did you mean "worker"'),
         ('faults=[{ kind = "duplicate", from = "clients" }]', "do them twice"),
     ],
 )

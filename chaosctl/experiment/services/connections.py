@@ -15,6 +15,7 @@ from typing import Literal
 from chaosctl.experiment.catalogue import LoadSystem
 from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, SystemTable, means_clients
 from chaosctl.experiment.services.placeholders import ADDRESS_WORDS, placeholders
+from chaosctl.experiment.targets import Target, target_names
 from chaosctl.experiment.toml.positions import KeyPath
 
 PACKET_FAULTS = ("loss", "duplicate", "reorder")
@@ -129,8 +130,6 @@ def affects_clients(fault: FaultTable) -> bool:
     return _are_clients(getattr(fault, "source", None)) or _are_clients(getattr(fault, "dest", None))
 
 
-def _are_clients(names: str | list[str] | None) -> bool:
+def _are_clients(end: Target | None) -> bool:
     """Return whether a fault's `from` or `to` is set and names only clients."""
-    if isinstance(names, str):
-        return means_clients(names)
-    return names is not None and all(map(means_clients, names))
+    return end is not None and all(map(means_clients, target_names(end)))

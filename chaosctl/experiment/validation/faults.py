@@ -16,6 +16,7 @@ import re
 from collections.abc import Iterator
 
 from chaosctl.experiment.model import FaultTable, Match, Table, When, means_clients
+from chaosctl.experiment.targets import RandomOf, Target, TargetEntry, target_entries
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.fault_order import check_order
 from chaosctl.experiment.validation.scope import LEADER_TARGETS, MAELSTROM_SERVICES, Scope
@@ -118,8 +119,12 @@ def _check_direction(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         if name not in fields:
             continue
         key = fields[name].alias or name
-        for word, word_path in words_with_paths(getattr(fault, name), (*path, key)):
-            if is_message_fault and means_clients(word):
+        end = getattr(fault, name)
+        if end == []:
+            scope.diagnostics.add((*path, key), "must name at least one node or role.")
+        for word, word_path in words_with_paths(end, (*path, key)):
+            is_drawn = word not in target_entries(end)  # Only nodes can be drawn.
+            if is_message_fault and means_clients(word) and not is_drawn:
                 scope.check_endpoint(word, word_path, may_be_leader_or_all=False)
             else:
                 scope.check_target(word, word_path, may_be_rest=True, may_be_maelstrom_service=True)
@@ -129,7 +134,7 @@ def _check_direction(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         scope.check_message(message, (*path, "message"), may_be_label=fault.can_hit_one_message)
 
 
-def _check_groups(scope: Scope, groups: list[list[str]], path: KeyPath) -> None:
+def _check_groups(scope: Scope, groups: list[list[TargetEntry]], path: KeyPath) -> None:
     """Check that the groups of a partition are not empty, have no duplicates, and form at least two sides.
 
     The nodes that no group names form one more group, which a file may call "rest".
@@ -138,13 +143,15 @@ def _check_groups(scope: Scope, groups: list[list[str]], path: KeyPath) -> None:
     for group_index, group in enumerate(groups):
         if not group:
             scope.diagnostics.add((*path, group_index), "is empty. Name at least one node.")
-        for word_index, word in enumerate(group):
-            word_path = (*path, group_index, word_index)
+        for word, word_path in words_with_paths(group, (*path, group_index)):
             scope.check_target(word, word_path, may_be_rest=True, may_be_maelstrom_service=True)
-            if word not in first_group_of:
-                first_group_of[word] = group_index
-            elif problem := _repeated_word_error(scope, word, first_group_of[word], group_index):
-                scope.diagnostics.add(word_path, problem)
+        for word_index, entry in enumerate(group):
+            if isinstance(entry, RandomOf):  # Each one picks another node, so it may appear anywhere.
+                continue
+            if entry not in first_group_of:
+                first_group_of[entry] = group_index
+            elif problem := _repeated_word_error(scope, entry, first_group_of[entry], group_index):
+                scope.diagnostics.add((*path, group_index, word_index), problem)
 
     nodes = scope.nodes or ()
     names_every_node = bool(nodes) and set(nodes) <= set(first_group_of)
@@ -265,13 +272,15 @@ def _check_failover(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 # Walking through the keys of a fault.
 
 
-def words_with_paths(words: str | list[str] | None, path: KeyPath) -> Iterator[tuple[str, KeyPath]]:
-    """Yield each word with its path, for a key that takes one word or a list."""
-    if isinstance(words, list):
-        for number, word in enumerate(words):
-            yield word, (*path, number)
-    elif words is not None:
-        yield words, path
+def words_with_paths(target: Target | None, path: KeyPath) -> Iterator[tuple[str, KeyPath]]:
+    """Yield each word of a target with its path."""
+    if isinstance(target, str):
+        yield target, path
+    elif isinstance(target, RandomOf):
+        yield from words_with_paths(target.names[0] if len(target.names) == 1 else target.names, (*path, "random"))
+    elif target is not None:
+        for number, entry in enumerate(target):
+            yield from words_with_paths(entry, (*path, number))
 
 
 def _nested_tables(table: Table, path: KeyPath) -> Iterator[tuple[Table, KeyPath]]:

@@ -91,10 +91,6 @@ class ServicesScope(Scope):
             return
         if self.experiment.system.compose and getattr(fault, "disk", "keep") != "keep":
             self.diagnostics.add((*path, "disk"), "does not apply to a container, which keeps its files in a crash.")
-        has_amount = any(getattr(fault, key, None) is not None for key in ("amount", "latency", "race"))
-        has_amount |= isinstance(getattr(fault, "until", None), str)
-        if fault.kind == "delay" and not has_amount and not self.diagnostics.has_error_at(*path):
-            self.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
         self._check_affected_traffic(fault, path)
 
     def _check_status(self, fault: FaultTable, path: KeyPath) -> None:
@@ -215,6 +211,10 @@ class ServicesScope(Scope):
             self.diagnostics.add((*path, "burst"), 'needs an application with network = "streams".', at_key=True)
         if fault.kind == "status":
             self._check_status(fault, path)
+        label = getattr(match or fault, "message", None)
+        if fault.holds_messages() and self.has_labels and label not in (None, *self._client_messages()):
+            problem = f'needs `amount` to delay "{label}", because between services only a whole link is held.'
+            self.diagnostics.add(path, f"{problem} Or select that link with `from` and `to` alone.", at_key=True)
         if fault.kind == "duplicate" and affects_clients(fault):
             self.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
 

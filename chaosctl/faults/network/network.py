@@ -30,6 +30,9 @@ from chaosctl.support.units import to_ns
 TCP_DATA = "tcp"
 """Message type of TCP data and packets, whose content chaosctl does not parse."""
 
+NOT_KEPT = 0
+"""The ID of TCP data that is never released from a hold, because its sender tries again until it gets through."""
+
 DropCause = Literal["loss", "cut", "reset"]
 
 RESET: Final = "reset"
@@ -227,7 +230,8 @@ class Network:
 
         holding = next((effect for effect in effects if effect.held), None)
         if holding is not None:  # No effect is spent yet: the message comes back to them when it is released.
-            holding.held_messages.append(HeldMessage(message, effects))
+            if message.id != NOT_KEPT:
+                holding.held_messages.append(HeldMessage(message, effects))
             holding.affected_count += 1
             return Delivery((), faults=(holding.occurrence,), held=True)
         return self._adjust_times(message, now_ns, effects)

@@ -8,7 +8,7 @@ from msgspec.structs import asdict, replace
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
-from chaosctl.faults.targets import target_names
+from chaosctl.experiment.targets import target_names
 from chaosctl.node import vocabulary
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message

@@ -30,7 +30,7 @@ from chaosctl.experiment.model import NetworkTable
 from chaosctl.experiment.placement import NodesByRole
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
-from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery, Network
+from chaosctl.faults.network.network import NOT_KEPT, RESET, TCP_DATA, Delivery, Network
 from chaosctl.node.seeds import random_stream
 from chaosctl.services.linux.namespaces import NodeInterface, create_node_networks
 from chaosctl.services.linux.resets import (
@@ -151,6 +151,9 @@ class Switch:
         self._node_by_ip = {inet_aton(address): node for node, address in setup.ip_addresses.items()}
         self._reached_nodes: set[str] = set()
         self._delayed = _DelayedPackets()
+        self._held: dict[int, bytes] = {}  # The packets that a fault holds back, by their ID.
+        self._held_bytes = 0
+        self._packet_ids = count(1)
         self._power_cuts = _PowerCuts()
         self._effects: dict[int, Effect] = {}  # By handle.
         self._handles = count(1)
@@ -187,7 +190,9 @@ class Switch:
                 answer = handle
             case RemoveEffect(handle):
                 effect = self._effects.pop(handle)
-                self._network.remove_effect(effect, time.monotonic_ns())
+                for message, delivery in self._network.remove_effect(effect, time.monotonic_ns()):
+                    self._held_bytes -= message.size + PACKET_OVERHEAD_BYTES
+                    self._carry_out(message, delivery, self._held.pop(message.id), time.monotonic_ns())
                 answer = effect.affected_count
             case CutPower(node):
                 self._power_cuts.cut(node)
@@ -222,13 +227,16 @@ class Switch:
                 continue
             if dest is not None:
                 self._reached_nodes.add(dest)
-                message = MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=len(packet))
-                self._route(message, packet)
+                packet_id = next(self._packet_ids) if self._held_bytes < MAX_QUEUE_BYTES else NOT_KEPT
+                message = MessageInTransit(packet_id, source, dest, type=TCP_DATA, size=len(packet))
+                now_ns = time.monotonic_ns()
+                self._carry_out(message, self._network.route(message, now_ns), packet, now_ns)
 
-    def _route(self, message: MessageInTransit, packet: bytes) -> None:
-        """Ask the network when a packet arrives. Those of one link stay in order, unless a fault reorders them."""
-        now_ns = time.monotonic_ns()
-        delivery = self._network.route(message, now_ns)
+    def _carry_out(self, message: MessageInTransit, delivery: Delivery, packet: bytes, now_ns: int) -> None:
+        """Do what the network has decided. The packets of one link stay in order, unless a fault reorders them."""
+        if delivery.held and message.id != NOT_KEPT:
+            self._held[message.id] = packet
+            self._held_bytes += message.size + PACKET_OVERHEAD_BYTES
         if delivery.dropped == RESET:
             self._reset_connection(message, packet)
 

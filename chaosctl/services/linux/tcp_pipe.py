@@ -32,7 +32,7 @@ import trio
 
 from chaosctl.faults.network.labelled import Hold, LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
-from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery
+from chaosctl.faults.network.network import NOT_KEPT, RESET, TCP_DATA, Delivery
 from chaosctl.services.linux.carrier import LabelledConnection, Run
 from chaosctl.services.linux.tcp_table import ESTABLISHED, is_established
 from chaosctl.support.units import NS_PER_S
@@ -46,7 +46,7 @@ SEGMENT_OVERHEAD_BYTES = 200
 """What a segment in flight counts beside its data, so that tiny segments cannot fill the memory."""
 
 RETRANSMIT_NS = 100_000_000
-"""Interval at which a segment is retried during a partition."""
+"""Interval at which a segment is retried during a partition or a hold."""
 
 TURN_NS = 50_000_000
 """Connections that share a link of limited bandwidth take turns, and each sends for this long.
@@ -370,7 +370,7 @@ class Pipe:
     # Asking the network
 
     async def _send_into_network(self, segment: Segment, messages: Sequence[LabelledMessage] = ()) -> int:
-        """Send a segment until no partition stops it, and return when it arrives. Adds its faults to `messages`."""
+        """Send a segment until no fault stops it, and return when it arrives. Adds its faults to `messages`."""
         transits = self._describe_on_each_link(segment)
         while True:
             deliveries = [self._network.route(transit, self._clock.now_ns()) for transit in transits]
@@ -403,7 +403,7 @@ class Pipe:
     def _describe_on_each_link(self, segment: Segment) -> list[MessageInTransit]:
         size = _data_bytes(segment)
         return [
-            MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=size)
+            MessageInTransit(id=NOT_KEPT, source=source, dest=dest, type=TCP_DATA, size=size)
             for source, dest in self._possible_links
         ]
 

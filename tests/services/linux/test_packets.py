@@ -65,7 +65,7 @@ def test_a_correct_store_passes_under_packet_faults(tmp_path):
 
 
 ENTER_NAMESPACE = """
-import socket, sys
+import select, socket, sys
 from chaosctl.services.linux.namespaces import enter_namespaces
 enter_namespaces(sys.argv[2:])
 """
@@ -158,6 +158,39 @@ def test_a_reset_breaks_a_connection_on_both_sides_and_refuses_new_ones():
             network.add_effect(Effect(lambda source, *_: source == "n2", reset=True))
             assert client.communicate("go\n", timeout=HANG_TIMEOUT_S)[0].split() == ["reset", "refused"]
         assert server.communicate(timeout=HANG_TIMEOUT_S)[0].split() == ["reset"]
+
+
+# Nobody sends a datagram again, so those that arrive have been kept.
+HOLD_RECEIVER = """
+with socket.socket(type=socket.SOCK_DGRAM) as udp:
+    udp.bind(("", 80))
+    with socket.create_server(("", 80)):
+        sys.stdin.readline()
+        print(select.select([udp], [], [], 0.2)[0], flush=True)
+        print(udp.recv(1) + udp.recv(1))
+"""
+
+HOLD_SENDER = """
+with socket.socket(type=socket.SOCK_DGRAM) as udp:
+    udp.sendto(b"a", (sys.argv[1], 80))
+    udp.sendto(b"b", (sys.argv[1], 80))
+"""
+
+
+@pytest.mark.usefixtures("mark")
+def test_held_packets_arrive_in_order_when_the_hold_ends_and_no_sooner():
+    with (
+        PacketNetwork(["n1", "n2"], [80], NetworkTable(), seed=1) as network,
+        run_in_namespace(network, "n1", HOLD_RECEIVER) as receiver,
+    ):
+        network.add_effect(hold := Effect(lambda source, *_: source == "n2", held=True))
+        with run_in_namespace(network, "n2", HOLD_SENDER) as sender:
+            sender.wait(HANG_TIMEOUT_S)
+        receiver.stdin.write("go\n")
+        receiver.stdin.flush()
+        assert receiver.stdout.readline() == "[]\n"
+        network.remove_effect(hold)
+        assert receiver.communicate(timeout=HANG_TIMEOUT_S)[0] == "b'ab'\n"
 
 
 def listens_at_port_80(pid):

@@ -204,6 +204,20 @@ async def test_no_bytes_overtake_those_that_an_ended_fault_has_delayed():
         assert (await receive(server)).data == b"firstsecond"
 
 
+async def test_held_bytes_arrive_in_order_when_the_hold_ends_and_no_sooner():
+    async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
+        await client.send_all(b"a")
+        await receive(server, 1)
+        cluster.network.add_effect(hold := Effect(all_traffic, held=True))
+        await client.send_all(b"first")
+        await wait_for(lambda: hold.affected_count > 1)  # The proxy has tried again.
+        await client.send_all(b"second")
+        assert not server.socket.is_readable()
+
+        assert cluster.network.remove_effect(hold, cluster.clock.now_ns()) == []  # They are not the router's to send.
+        assert (await receive(server, 11)).data == b"firstsecond"
+
+
 async def test_the_last_answer_arrives_before_the_reset():
     async with proxied_cluster() as cluster, cluster.connect() as client:
         cluster.network.add_effect(Effect(traffic_from("n2"), delay=lambda _: 0.05))
