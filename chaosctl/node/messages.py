@@ -154,6 +154,9 @@ class ErrorCode(IntEnum):
 INDEFINITE_ERRORS = frozenset({ErrorCode.TIMEOUT, ErrorCode.CRASH})
 """After these errors the operation may have taken effect. After any other ErrorCode it has not."""
 
+NO_CONNECTION = "no_connection"
+"""The field of an error with which the adapter of a service says that it could not connect to its node."""
+
 OUTAGE_ERRORS = frozenset({ErrorCode.NODE_NOT_FOUND, ErrorCode.TEMPORARILY_UNAVAILABLE, ErrorCode.MALFORMED_REQUEST})
 """Errors that show that the system is not serving, unlike a refusal such as PRECONDITION_FAILED."""
 

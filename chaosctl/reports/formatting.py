@@ -36,6 +36,9 @@ PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 OF_CLIENT_TIME = "of the clients' time"
 """What availability is a share of in a closed loop, where one hanging operation holds back many others."""
 
+CLIENT_KINDS = {"failover": "clients that fail over", "pinned": "pinned clients"}
+"""How reports name the values of `client_kind`. Availability depends on it as much as on the system."""
+
 CLOSED_LOOP_NOTE = f"The workload has no rate, so availability is a share {OF_CLIENT_TIME}, not of their operations."
 
 

@@ -22,7 +22,14 @@ from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.system_text import system_text
 from chaosctl.reports.causes import likely_causes
 from chaosctl.reports.commands import rerun_command, run_argument
-from chaosctl.reports.formatting import as_expected_note, first_paragraph, format_bounds, format_rounded, join_nonempty
+from chaosctl.reports.formatting import (
+    CLIENT_KINDS,
+    as_expected_note,
+    first_paragraph,
+    format_bounds,
+    format_rounded,
+    join_nonempty,
+)
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
 from chaosctl.reports.summary import threshold_name, time_share_words, unit_of
@@ -188,9 +195,10 @@ def _pass_summary(verdict: VerdictDocument) -> str:
 
 
 def _tested_text(run: StoredRun) -> str:
-    """Return "split-brain (rule none), 5 nodes, simulation, seed 1"."""
+    """Return "split-brain (rule none), 5 nodes, pinned clients, simulation, seed 1"."""
     seed = run.metadata.get("seed", "?")
-    return printable(join_nonempty(", ", _system_text(run), _runtime_text(run), f"seed {seed}"))
+    clients = CLIENT_KINDS.get(run.recording.info.client_kind, "")
+    return printable(join_nonempty(", ", _system_text(run), clients, _runtime_text(run), f"seed {seed}"))
 
 
 def _system_text(run: StoredRun) -> str:

@@ -112,6 +112,7 @@ class Plan:
             accepted_findings=tuple(experiment.expect.accept),
             promises=experiment.expect.promises,
             is_closed_loop=experiment.is_closed_loop,
+            client_kind=experiment.client_kind,
             is_scripted=bool(workload.script),
             is_simulated=is_simulated,
             extra_recovery_s=subject.extra_recovery_s,

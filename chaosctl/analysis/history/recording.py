@@ -123,6 +123,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     # The clients and their data.
     is_closed_loop: bool = False
     """Whether each client sends as fast as it gets answers, without a rate or a script."""
+    client_kind: str = ""
+    """Whether the clients of the load are "pinned" to their node, or have "failover". Empty without a load."""
     is_scripted: bool = False
     """Whether clients send only the operations of `workload.script`."""
     states: dict[str, tuple[str, ...]] = {}

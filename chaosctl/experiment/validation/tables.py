@@ -76,6 +76,9 @@ def check_workload(scope: Scope) -> None:
     kind = scope.experiment.workload.kind
     if kind is not None and kind not in scope.catalogue.workloads:
         scope.diagnostics.add(("workload", "kind"), unknown_name_text("workload", kind, scope.catalogue.workloads))
+    if scope.experiment.has_own_requests and not scope.experiment.workload.pinned:
+        problem = "must be true for an application, because each of its requests names a replica. Remove this key."
+        scope.diagnostics.add(("workload", "pinned"), problem)
     _check_script(scope)
     if not scope.diagnostics.has_error_at("workload"):
         _check_load(scope)

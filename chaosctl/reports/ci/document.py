@@ -42,6 +42,8 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     runtime: Literal["simulation", "processes"]
     mechanism: str
     """How chaosctl intercepted the traffic between nodes."""
+    client_kind: str
+    """Either "failover" or "pinned". Empty without a load."""
     versions: dict[str, Any]
     machine: dict[str, Any]
     complete: bool
@@ -69,6 +71,7 @@ def as_json(run: StoredRun) -> dict[str, Any]:
         schema=1,
         folder=str(run.folder),
         **copied_metadata,
+        client_kind=run.recording.info.client_kind,
         complete=run.recording.complete,
         notes=run.recording.notes,
         problems=run.metadata.get("problems") or {},

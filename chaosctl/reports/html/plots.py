@@ -283,9 +283,9 @@ class AvailabilityRow(NamedTuple):
 
 
 def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRow]:
-    """Return availability over time: of the whole system, then of each node that clients use, the worst if many."""
+    """Return availability over time: for all clients, then for those of each node, the worst if many."""
     calls = workload_calls(recording)
-    used_nodes = {call.invoked.node for call in calls}
+    used_nodes = {call.home for call in calls}
     nodes = [node for node in recording.info.nodes if node in used_nodes]
 
     # All rows have the same windows, each long enough to hold a few operations of every node.

@@ -34,6 +34,7 @@ from chaosctl.analysis.history.files.search_documents import (
 from chaosctl.experiment.model import SIDES
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.formatting import (
+    CLIENT_KINDS,
     OF_CLIENT_TIME,
     PHASE_LABELS,
     SLICE_LABELS,
@@ -178,7 +179,17 @@ def legend(document: CompareDocument, table: Sequence[Row], last_sentence: str) 
         notes.append(">=: a lower bound.")
     if any(column["is_closed_loop"] for column in document["columns"]):
         notes.append(f"Without a rate, availability is a share {OF_CLIENT_TIME}.")
-    return join_nonempty(" ", *notes, last_sentence)
+    return join_nonempty(" ", *notes, _clients_note(document), last_sentence)
+
+
+def _clients_note(document: CompareDocument) -> str:
+    """Say which kind of clients the variants had."""
+    columns = document["columns"]
+    kinds = {column["client_kind"] for column in columns} & CLIENT_KINDS.keys()
+    if len(kinds) <= 1:
+        return "".join(f"Measured with {CLIENT_KINDS[kind]}." for kind in kinds)
+    pinned = [label_text(column["label"]) for column in columns if column["client_kind"] == "pinned"]
+    return printable(f"Clients are pinned in {'; '.join(pinned)}, and fail over in the other variants.")
 
 
 # Which metrics get a row.

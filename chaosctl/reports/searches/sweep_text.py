@@ -25,7 +25,7 @@ from typing import Any
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.formatting import CLOSED_LOOP_NOTE, format_metric
+from chaosctl.reports.formatting import CLIENT_KINDS, CLOSED_LOOP_NOTE, format_metric, join_nonempty
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
@@ -120,7 +120,8 @@ def tested_line(document: SweepDocument) -> str:
     speed = document["seeds_per_s"]
     if speed is not None and speed >= 0.1:  # One decimal cannot show less.
         seeds += f", {speed:,.1f} seeds per second"
-    return f"Tested: {printable(document['system'])}, {document['runtime']}, {seeds}"
+    clients = CLIENT_KINDS.get(document["client_kind"], "")
+    return "Tested: " + join_nonempty(", ", printable(document["system"]), clients, document["runtime"], seeds)
 
 
 def coverage(document: SweepDocument) -> Iterator[str]:

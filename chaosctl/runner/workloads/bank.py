@@ -52,7 +52,9 @@ class AuditedWorkload(Workload):
         return self.placement.get(AUDITED_ROLE) or self.nodes
 
     def random_audit(self, random: Random) -> Invocation:
-        return Invocation("audit", node=random.choice(self.audited_nodes))
+        """Return an audit of a node that holds accounts. If all nodes hold the same ones, the client chooses."""
+        holders = self.placement.get(AUDITED_ROLE)
+        return Invocation("audit", node=random.choice(holders) if holders else None)
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         if invocation.f != "audit":

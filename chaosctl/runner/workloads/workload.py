@@ -51,7 +51,8 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     """Names of options that default to the pattern's option of the same name."""
 
     retry: Literal["no", "elsewhere"] = "no"
-    """"elsewhere": a refused client asks the leader or the next node, within the timeout. "no": the operation fails."""
+    """For a system whose followers refuse requests and do not forward them. With "elsewhere", a refused client asks the
+    leader or the next node, within its timeout. With "no", the operation fails. Failover needs neither."""
 
     def shares(self) -> dict[str, float]:
         """Return the highest share of the load that each operation can have with these options.

@@ -101,6 +101,7 @@ def _summarize_column(column: Column) -> ColumnSummary:
         "set": list(column.overrides),
         "expected": column.experiment.expect.verdict,
         "is_closed_loop": column.experiment.is_closed_loop,
+        "client_kind": column.experiment.client_kind,
         "deadline": column.experiment.workload.timeout,
         "exit_code": int(sweep.exit_code),
         "verdicts": {verdict: len(results) for verdict, results in results_by_verdict.items()},

@@ -33,7 +33,7 @@ import msgspec
 
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
 from chaosctl.node.host import read_settings
-from chaosctl.node.messages import RUNNER, ErrorCode
+from chaosctl.node.messages import NO_CONNECTION, RUNNER, ErrorCode
 from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
 from chaosctl.services.adapter.guard import Finding, Guard
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
@@ -44,7 +44,7 @@ from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.servers.queries import QueryRequest
-from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, Refused
+from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, NoConnection, Refused
 from chaosctl.support.errors import NOT_READY, SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
 
@@ -183,7 +183,8 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
             raise Refused("no connection was free within the timeout")
         value = mask(driver.perform(operation))
     except Refused as refused:
-        return {"type": "error", "code": int(refused.code), "text": mask(str(refused))}
+        error_reply = {"type": "error", "code": int(refused.code), "text": mask(str(refused))}
+        return error_reply | {NO_CONNECTION: True} if isinstance(refused, NoConnection) else error_reply
     except Indeterminate as error:
         # We do not know whether the operation happened, and CRASH is Maelstrom's code for that. A read changes nothing
         # either way, so it can count as failed.

@@ -28,7 +28,7 @@ from chaosctl.services.adapter.guard import Boundary
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
-from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System, load_system
+from chaosctl.services.servers.system import Indeterminate, NoConnection, Refused, ServerNode, System, load_system
 from chaosctl.support.masking import expand, mask
 from chaosctl.support.user_code import is_user_file
 
@@ -165,12 +165,12 @@ class SystemDriver:
         return answer
 
     def _connect(self) -> Client:
-        """Return a new client. Raises Refused, because without a connection no operation can have been sent."""
+        """Return a new client. Raises NoConnection, because without a connection no operation can have been sent."""
         try:
             with self._classifying_errors(self.system.connect):
                 return self.system.connect()
         except Indeterminate as error:
-            raise Refused(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
+            raise NoConnection(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
 
     # What an exception means
 

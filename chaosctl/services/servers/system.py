@@ -63,6 +63,10 @@ class Refused(Exception):
         self.has_default_code = code is None  # If so, the adapter may remind the author to choose a code.
 
 
+class NoConnection(Refused):
+    """The operation was not sent, because the node accepted no connection. Its clients fail over to another node."""
+
+
 class Indeterminate(Exception):
     """The operation may have been done, or may still be done."""
 

@@ -81,6 +81,8 @@ class SweepDocument(TypedDict):
     """For each metric, its `unit`, the number of `seeds`, and the quantiles. `at_least` names lower bounds."""
     is_closed_loop: bool
     """Whether the workload has no rate. Availability is then a share of the clients' time."""
+    client_kind: str
+    """Either "failover" or "pinned". Empty without a load."""
     highlight: list[str]
     """The metrics that the experiment names in its thresholds and in `highlight`."""
     wall_s: float
@@ -191,6 +193,8 @@ class ColumnSummary(TypedDict):
     expected: str
     is_closed_loop: bool
     """Whether availability is a share of the clients' time, because the workload has no rate."""
+    client_kind: str
+    """Either "failover" or "pinned". Empty without a load."""
     deadline: float
     """The timeout of an operation."""
     exit_code: int

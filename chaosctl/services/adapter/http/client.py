@@ -33,7 +33,7 @@ from urllib.response import addinfourl
 
 from chaosctl.services.adapter.http.messages import Response, ResponseReader, encode_request
 from chaosctl.services.adapter.stopwatch import STOPWATCH
-from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.services.servers.system import Indeterminate, NoConnection, Refused
 
 MAX_FIRST_ANSWER_MS = 50
 """If a new connection gets no answer in this time, we suspect that the server waits for one of our idle ones."""
@@ -144,7 +144,7 @@ class HttpClient:
                     sock = tls.wrap_socket(sock, server_hostname=self._hostname or host)
         except TRANSPORT_ERRORS as error:
             hint = " (see `ca_file` and `tls_name`)" if isinstance(error, ssl.SSLCertVerificationError) else ""
-            raise Refused(f"no connection to {parts.netloc}: {error}{hint}") from error
+            raise NoConnection(f"no connection to {parts.netloc}: {error}{hint}") from error
         return sock
 
     @cached_property

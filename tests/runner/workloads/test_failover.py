@@ -1,0 +1,223 @@
+"""Clients fail over, so that availability describes the system. Each expected value is counted by hand."""
+
+from collections import Counter
+
+import pytest
+
+from chaosctl.analysis.history.calls import calls_of, workload_calls
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.support.errors import BadInput
+from chaosctl.support.units import NS_PER_S
+from tests.conftest import plan_of
+
+RAFT = """
+name = "failover"
+seed = 1
+duration = "6s"
+system = { pattern = "raft", nodes = 3 }
+workload = { rate = 60, timeout = "1s" }
+"""
+
+PINNED = "workload.pinned=true"
+
+
+def faults(*tables: str) -> str:
+    """Return the override for faults that all last from 1 s to 5 s."""
+    return "faults=[" + ", ".join(f'{{ {table}, at = "1s", duration = "4s" }}' for table in tables) + "]"
+
+
+CRASH = 'kind = "crash", target = "follower"'
+ONE_TIMEOUT_LOST = 1 - 1 / 3 * 1 / 4  # A third of the clients lose one second of four.
+
+
+@pytest.mark.parametrize(
+    ("overrides", "expected"),
+    [
+        pytest.param([faults(CRASH)], 1, id="a crash is noticed at once"),
+        pytest.param([faults(CRASH), PINNED], 2 / 3, id="pinned clients stay"),
+        pytest.param([faults(CRASH), "workload.hang_up=false"], ONE_TIMEOUT_LOST, id="a crash without hang_up"),
+        pytest.param([faults(f'{CRASH}, disk = "lose-unsynced"')], ONE_TIMEOUT_LOST, id="a power cut"),
+        pytest.param([faults('kind = "pause", target = "follower"')], ONE_TIMEOUT_LOST, id="a pause"),
+        pytest.param(
+            [faults('kind = "loss", from = "n2", to = "clients", probability = 1.0')],
+            ONE_TIMEOUT_LOST,
+            id="lost answers",
+        ),
+        pytest.param(
+            [faults('kind = "partition", shape = "isolate", target = "follower"')], 2 / 3, id="an isolated node"
+        ),
+        pytest.param([faults('kind = "crash", target = ["n1", "n2"]'), "system.nodes=4"], 0, id="two of four"),
+        pytest.param([faults(CRASH, CRASH), "system.nodes=5"], 1, id="two of five"),
+    ],
+)
+def test_availability_during_a_fault(simulate, overrides, expected):
+    run = simulate(RAFT, overrides=overrides)
+    assert run.verdict == "pass", run.why
+    assert run.metric("availability", phase="faults") == pytest.approx(expected, abs=0.01)
+    assert run.metric("availability", phase="after") > 0.9
+
+
+def test_clients_of_a_crashed_node_stay_on_its_side(simulate):
+    partition = 'kind = "partition", groups = [["n1", "n2"], ["rest"]]'
+    run = simulate(RAFT, overrides=["system.nodes=5", faults(partition, 'kind = "crash", target = "n2"')])
+    during_fault = [call for call in workload_calls(run.finished.recording) if 1 < call.due_ns / NS_PER_S < 5]
+
+    assert {call.invoked.node for call in during_fault if call.home == "n2"} <= {"n1", "n2"}
+    assert run.metric("availability", phase="faults", side="minority") == 0
+
+
+@pytest.mark.parametrize("kind", ["crash", "pause"])
+def test_no_write_is_sent_twice_and_clients_return(simulate, kind):
+    recording = simulate(RAFT, overrides=[faults(f'kind = "{kind}", target = "n2"')]).finished.recording
+    writes = [row for row in recording.messages() if row.type == "write" and row.src.startswith("c")]
+    moved = [call for call in workload_calls(recording) if call.invoked.node != call.home]
+
+    assert len(writes) == len(calls_of(recording, "write"))
+    assert {call.home for call in moved} == {"n2"}
+    assert max(call.due_ns for call in moved) < 5.2 * NS_PER_S
+
+
+def test_a_paused_node_has_recent_requests_when_it_resumes(simulate):
+    """Otherwise nothing would show that an old leader serves after its pause."""
+    recording = simulate(RAFT, overrides=[faults('kind = "pause", target = "n2"')]).finished.recording
+    waiting = [call for call in calls_of(recording) if call.due_ns < 5 * NS_PER_S <= call.ended_ns]
+    assert Counter(call.invoked.node for call in waiting)["n2"] >= 4
+
+
+def test_probes_take_no_client_from_the_load(simulate):
+    few_clients = ["workload.clients=3", "workload.max_clients=3", "workload.rate=15"]
+    run = simulate(RAFT, overrides=[*few_clients, faults('kind = "pause", target = "follower"')])
+    late = [call for call in workload_calls(run.finished.recording) if 3 < call.due_ns / NS_PER_S < 5]
+    assert all(call.is_in_time for call in late)
+
+
+CRASH_AFTER_ANSWER = """
+name = "answer-before-reset"
+seed = 1
+duration = "1s"
+system = { pattern = "single", nodes = 1, broken = "answers-first" }
+network = { latency = "5ms" }
+disk = { sync = "5ms" }
+workload = { rate = 20, options = { keys = 1, reads = 0.7 } }
+faults = [{ kind = "crash", target = "n1", when = { message = "write_ok", nth = 2 }, restart_after = "50ms" }]
+"""
+
+
+def test_an_answer_that_has_left_arrives_before_the_connection_breaks(simulate):
+    assert "linearizable" in simulate(CRASH_AFTER_ANSWER).violated
+
+
+SLOW_REPLICATION = """
+name = "new-session"
+duration = "2s"
+system = { pattern = "eventual", nodes = 3, options = { handoff = false } }
+network = { latency = "5ms", links = [{ from = "replica", to = "replica", latency = "100ms" }] }
+workload = { clients = 3, options = { keys = 1 } }
+faults = [{ kind = "crash", target = "n1", at = "500ms", restart_after = "500ms" }]
+expect = { checks = ["read-your-writes"] }
+"""
+
+
+def test_a_client_that_fails_over_begins_a_new_session(simulate):
+    run = simulate(SLOW_REPLICATION, seed=1)
+    assert run.finished.verdict.checks["read-your-writes"].result == "pass"
+
+
+def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
+    """Until the next election, the other nodes refuse. A request that then went to the old leader would time out."""
+    election = ["system.pattern=raft-election", faults('kind = "crash", target = "leader"')]
+    refused = simulate(RAFT, overrides=election)
+    patient = simulate(RAFT, overrides=[*election, "workload.options.retry=elsewhere"])
+    assert refused.metric("availability", phase="faults") < 0.99 < patient.metric("availability", phase="faults")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"), [([], "clients that fail over"), (["--set", PINNED], "pinned clients")]
+)
+def test_reports_say_which_clients_ran(program, tmp_path, arguments, words):
+    (tmp_path / "raft.toml").write_text(RAFT.replace('"6s"', '"500ms"'))
+    for command in (["run", "--simulate"], ["sweep", "--seeds", "1"]):
+        assert words in " ".join(program.run(*command, "raft.toml", *arguments).stdout.split())
+
+
+def test_an_application_cannot_fail_over():
+    application = """
+    name = "shop"
+    system.service = { start = ["true"], ready = "http://{listen:80}/", operations.order = { post = "/orders" } }
+    workload.pinned = false
+    expect.effects.order = { get = "/orders" }
+    """
+    with pytest.raises(BadInput, match=r"workload\.pinned: must be true for an application"):
+        plan_of(application)
+
+
+# A user's service.
+
+SHARED_FOLDER_STORE = """
+import os, sys, threading, time, uuid
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+address, name = sys.argv[1:]
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        file = Path("key" + self.path.strip("/"))
+        self.answer(200, file.read_bytes()) if file.exists() else self.answer(404, b"")
+
+    def do_PUT(self):
+        draft = Path(uuid.uuid4().hex)
+        draft.write_bytes(self.rfile.read(int(self.headers["Content-Length"])))
+        draft.rename("key" + self.path.strip("/"))
+        self.answer(200, b"")
+
+    def answer(self, status, body):
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+host, port = address.split(":")
+ThreadingHTTPServer.request_queue_size = 128
+while True:
+    with ThreadingHTTPServer((host, int(port)), Handler) as server:
+        server.timeout = 0.02
+        while not os.path.exists(f"{name}-closed"):
+            server.handle_request()
+    while os.path.exists(f"{name}-closed"):
+        time.sleep(0.02)
+"""
+"""Replicas that share their files. One stops listening, but goes on running, while a file says so."""
+
+SERVICE = """
+name = "replicas"
+duration = "4s"
+grace = "1s"
+workload = { rate = 15, timeout = "5s" }
+[system]
+nodes = 3
+[system.service]
+start = ["python3", "store.py", "{listen:80}", "{name}"]
+ready = "http://{listen:80}"
+operations.read = { get = "/{key}", missing = 404 }
+operations.write = { put = "/{key}", body = "{value}" }
+"""
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "fault",
+    ['kind = "crash", target = "n2"', 'kind = "command", start = ["touch", "n2-closed"], end = ["rm", "n2-closed"]'],
+    ids=["crash", "closed port"],
+)
+def test_clients_of_a_service_use_another_replica(on_processes, tmp_path, fault):
+    (tmp_path / "store.py").write_text(SHARED_FOLDER_STORE)
+    schedule = f'faults=[{{ {fault}, at = "500ms", duration = "3s" }}]'
+    run = on_processes(SERVICE, overrides=[f'system.service.folder="{tmp_path}"', schedule])
+    recording = run.finished.recording
+    [period] = Phases.of(recording).faults
+    moved = [call for call in workload_calls(recording) if call.invoked.node != call.home]
+
+    assert not run.violated
+    assert any(call.home == "n2" and call.is_answered and call.due_ns < period.end_ns for call in moved)
