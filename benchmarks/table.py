@@ -13,6 +13,7 @@ from benchmarks.rows import Row
 SCRIPTS = (
     "application",
     "compose",
+    "etcd",
     "growth",
     "http_load",
     "linearizability",
