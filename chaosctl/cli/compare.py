@@ -11,6 +11,7 @@ from typing import Annotated
 import typer
 
 from chaosctl.analysis.history.files.folder import write_json
+from chaosctl.analysis.history.files.origin import Origin, write_origin
 from chaosctl.analysis.history.files.search_documents import CompareDocument
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results
@@ -115,6 +116,7 @@ def compare(
     if commands:
         _judge_new_versions(document)
     _save_results(document, folder)
+    write_origin(folder, Origin.of(find_experiment(experiments[0]), overrides or [], *experiments[1:], runtime))
 
     if as_json:
         print_json(document)

@@ -12,6 +12,7 @@ import typer
 
 from chaosctl.analysis.history.files.exploration import ApplicationExploration
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE
+from chaosctl.analysis.history.files.origin import Origin, write_origin
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
@@ -92,6 +93,7 @@ def explore(
     file = find_experiment(experiment)
     overrides = [*(overrides or []), *_scenario_overrides(scenario, file)]
     loaded_experiment = load_file(file, catalogue(), overrides)
+    origin = Origin.of(file, overrides, *(f"--only {text}" for text in only or ()), *(["--pairs"] if pairs else []))
 
     if loaded_experiment.is_application:
         if pairs:
@@ -99,6 +101,7 @@ def explore(
         with recorded_command(results, experiment) as command, searching() as line:
             exploration = explore_application(file, overrides, loaded_experiment, options, results, line)
             command.add(Path(exploration.folder))
+            write_origin(Path(exploration.folder), origin)
         with noting_signals():  # A further Ctrl-C must not cut the report short.
             _show_findings(exploration, file, as_json=as_json, as_html=as_html, show_all=show_all)
         raise typer.Exit(exploration.exit_code)
@@ -111,7 +114,8 @@ def explore(
     pool = simulation_pool(try_schedule, dask, workers)
     with searching() as line:
         result = explore_schedules(simulated, simulated.seed or 0, options, pool, lambda now: line.show(now.progress))
-    _show_schedules(as_document(result, write_files(result, results)), results, as_json=as_json, as_html=as_html)
+    document = as_document(result, write_files(result, results))
+    _show_schedules(document, origin, results, as_json=as_json, as_html=as_html)
     raise typer.Exit(result.exit_code)
 
 
@@ -142,10 +146,10 @@ def _show_findings(
         write_page(folder / HTML_REPORT_FILE, page.render(read_run(folder)))
 
 
-def _show_schedules(document: ExploreDocument, results: Path, *, as_json: bool, as_html: bool) -> None:
+def _show_schedules(document: ExploreDocument, origin: Origin, results: Path, *, as_json: bool, as_html: bool) -> None:
     """Show the exploration of a pattern."""
     print_document(document, explore_text.render, as_json=as_json)
-    folder = save_search(results, document["experiment"], "explore", document)
+    folder = save_search(results, document["experiment"], "explore", document, origin)
     if as_html:
         from chaosctl.reports.html.explore_page import explore_page  # noqa: PLC0415 - slow to import.
 

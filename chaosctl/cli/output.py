@@ -13,14 +13,18 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 import typer
 
 from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
 from chaosctl.reports.symbols import Symbols, symbols_for
+from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.text import safe_name
+
+if TYPE_CHECKING:
+    from chaosctl.analysis.history.files.origin import Origin
 
 Document = TypeVar("Document", bound=Mapping[str, object])
 
@@ -50,14 +54,28 @@ def terminal_width() -> int:
     return max(MIN_COLUMNS, shutil.get_terminal_size().columns)
 
 
-def save_search(results: Path, experiment: str, command: str, document: object) -> Path:
-    """Keep the document of a search for the index of `report --html`. Return its folder. Raises RunError."""
+def save_search(results: Path, experiment: str, command: str, document: object, origin: "Origin") -> Path:
+    """Keep the document of a search for the index of `report --html`. Return its folder. Raises RunError.
+
+    It replaces the last search with the same origin. That of another origin moves to a folder beside it.
+    """
     from chaosctl.analysis.history.files import folder  # noqa: PLC0415 - slow to import.
+    from chaosctl.analysis.history.files.origin import read_origin, write_origin  # noqa: PLC0415 - slow to import.
 
     path = folder.safe_join(results, safe_name(experiment), command)
+    own_files = (f"{command}.json", folder.BASELINE_FILE, folder.ORIGIN_FILE)
+    with converting_errors(folder=path):
+        if (earlier := read_origin(path)) is not None:
+            aside = folder.safe_join(path.parent, f"{command}-{earlier.digest}")
+            aside.mkdir(exist_ok=True)
+            for name in own_files:
+                with suppress(FileNotFoundError):
+                    (path / name).replace(aside / name)
+        shutil.rmtree(path.with_name(f"{command}-{origin.as_stored(results).digest}"), ignore_errors=True)
     with suppress(OSError):  # `write_json` reports it.
         path.mkdir(parents=True, exist_ok=True)
     folder.write_json(path / f"{command}.json", document)
+    write_origin(path, origin)
     return path
 
 

@@ -6,6 +6,7 @@ later runs are compared. Other commands call `print_run` to show the run that th
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -20,14 +21,16 @@ from chaosctl.analysis.history.files.folder import (
     create_run_folder,
     write_text,
 )
-from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command
+from chaosctl.analysis.history.files.origin import distinct_name, newest_of_each_origin, read_origin
+from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command, runs_of
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
-from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
+from chaosctl.analysis.history.files.stored_run import StoredRun, is_unexpected, read_run
 from chaosctl.cli.options import RecordedResults, parse_seconds
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.cli.progress import showing_progress
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import printable, shell_argument
 from chaosctl.support.units import NS_PER_S
 
 
@@ -57,7 +60,8 @@ def report(
 
     RUNS are run folders, or experiment names for their newest run. Default: the newest run. Two runs are shown side by
     side. By default, --html and --junit cover all runs of the last command. --html also writes index.html, with the
-    newest verdict of each experiment and search in the results folder.
+    newest verdict of each experiment and search in the results folder. Unless you name a run folder, reports also
+    point out unexpected results of the last command, and of other files or options with the same experiment name.
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
@@ -72,7 +76,15 @@ def report(
     elif as_transcript:
         _print_transcripts(find_runs(runs or [], results), start, end)
     else:
-        _print_runs(find_runs(runs or [], results), as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+        folders = find_runs(runs or [], results)
+        hidden = _hidden_failures(runs or [], folders, results)
+        # A page for CI has them in full. A script that reads the JSON of one file still gets a single object.
+        in_full = [run for run in hidden if as_markdown or (as_json and not _shares_file(run, folders))]
+        _print_runs(in_full + folders, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+        for run in hidden:
+            if run not in in_full:
+                name = distinct_name(printable(run.parent.name), run)
+                typer.echo(f"! {name} was not as expected: chaosctl report {shell_argument(run)}", err=as_json)
 
 
 def _save_baselines(experiments: list[str]) -> None:
@@ -81,6 +93,27 @@ def _save_baselines(experiments: list[str]) -> None:
     from chaosctl.cli.baselines import save_baselines  # noqa: PLC0415 - the other reports simulate nothing.
 
     save_baselines(experiments)
+
+
+def _hidden_failures(names: list[str], shown: list[Path], results: Path) -> list[Path]:
+    """Return the runs that were not as expected, and that a report of the newest runs, `shown`, would hide.
+
+    They have the name of one of those but another origin, or without `names` they belong to the last command.
+    """
+    candidates: list[Path] = []
+    if not names:
+        with suppress(BadInput):
+            candidates += read_last_command(results).folders(results)
+    named_folders = {Path(name).name for name in names}
+    for run in shown:
+        if run.name not in named_folders:
+            candidates += newest_of_each_origin(runs_of(run.parent))
+    return [run for run in dict.fromkeys(candidates) if run not in shown and is_unexpected(run)]
+
+
+def _shares_file(run: Path, others: list[Path]) -> bool:
+    own = read_origin(run)
+    return own is not None and own.file in {origin.file for other in others if (origin := read_origin(other))}
 
 
 # Reports on stdout.
@@ -188,7 +221,8 @@ def _write_files(runs: list[str], results: Path, *, as_html: bool, as_junit: boo
 
     try:
         if runs:
-            _write_reports(find_runs(runs, results), as_html=as_html, as_junit=as_junit)
+            folders = find_runs(runs, results)
+            _write_reports(_hidden_failures(runs, folders, results) + folders, as_html=as_html, as_junit=as_junit)
         elif not as_html or not index.has_only_searches(results):
             _write_last_command(results, as_html=as_html, as_junit=as_junit)
     finally:  # One damaged run must not cost a CI job the overview of the others.
@@ -224,7 +258,8 @@ def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None
     from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
 
     command = read_last_command(results)
-    _write_reports(command.folders(results), as_html=as_html, as_junit=as_junit)
+    folders = command.folders(results)
+    _write_reports(_hidden_failures([], folders, results) + folders, as_html=as_html, as_junit=as_junit)
     if command.errors and as_junit:
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         # These experiments have no run folder, so their errors get one of their own.

@@ -6,7 +6,7 @@ but Ctrl-C does. With --baseline, each experiment is also compared with its save
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -71,6 +71,8 @@ def run(
         else:
             plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
             _require_slowdown_possible(plans, slowdown, simulate=simulate)
+            if baseline:  # A later run that is not compared says nothing about a regression.
+                plans = [replace(plan, origin=plan.origin and plan.origin.with_option("--baseline")) for plan in plans]
             run_here = partial(run_one, results=results, simulate=simulate, verbose=verbose, slowdown=slowdown)
             runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
         # Read the baselines now, so that a missing one is reported before anything runs.

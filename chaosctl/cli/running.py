@@ -9,6 +9,7 @@ from pathlib import Path
 import trio
 import typer
 
+from chaosctl.analysis.history.files.origin import write_origin
 from chaosctl.analysis.history.files.stored_run import read_results
 from chaosctl.cli.progress import showing_progress
 from chaosctl.experiment.library import find_experiment
@@ -16,6 +17,7 @@ from chaosctl.experiment.load import load_file
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.planning import origin_of_run
 from chaosctl.runner.result import RunResult, SavedRun
 from chaosctl.runner.run import Watcher, run_in_simulation, run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
@@ -53,8 +55,9 @@ def runs_on_cluster(
     """Start experiments on a Dask cluster, and yield for each a function that waits for it. Raises BadInput."""
     from chaosctl.search.application.instances import Cluster, job_for  # noqa: PLC0415 - slow to import.
 
-    def wait(wait_for_folder: Callable[[], Path]) -> SavedRun:
+    def wait(wait_for_folder: Callable[[], Path], file: Path) -> SavedRun:
         folder = wait_for_folder()
+        write_origin(folder, origin_of_run(file, seed=seed, overrides=overrides, simulate=False))
         verdict, _metrics = read_results(folder)
         return SavedRun(folder, ExitCode(verdict.exit_code) if verdict else ExitCode.RUN_ERROR, interrupted=False)
 
@@ -66,7 +69,8 @@ def runs_on_cluster(
     with closing(Cluster(address)) as cluster:
         for job in jobs:
             cluster.require_files(job)
-        yield [partial(wait, cluster.run(job, results, each.name)) for job, each in zip(jobs, experiments, strict=True)]
+        started = [cluster.run(job, results, each.name) for job, each in zip(jobs, experiments, strict=True)]
+        yield [partial(wait, wait_for_folder, file) for wait_for_folder, file in zip(started, files, strict=True)]
 
 
 def _watcher() -> Watcher:

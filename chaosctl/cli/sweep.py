@@ -10,6 +10,8 @@ from typing import Annotated
 
 import typer
 
+from chaosctl.analysis.history.files.folder import BASELINE_FILE, safe_join, write_json
+from chaosctl.analysis.history.files.origin import Origin
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
@@ -81,7 +83,7 @@ def sweep(
             _report_unmet_baseline(comparison, as_json=as_json)
     codes = [comparison.exit_code for comparison in comparisons]
 
-    for plan in plans:
+    for name, plan in zip(experiments, plans, strict=True):
         is_simulated = plan.subject.default_runtime == "simulation"
         seed_count = seeds  # With only a time limit, this stays None: as many seeds as fit.
         if seeds is None and limit_s is None:
@@ -92,7 +94,9 @@ def sweep(
             code = _check_determinism(plan.experiment, options, worker_count, as_json=as_json)
         else:
             pool = simulation_pool(run_seed, dask, worker_count) if is_simulated else ProcessRunner(results)
-            code = _sweep_experiment(plan.experiment, options, results, pool, as_json=as_json, as_html=as_html)
+            origin = _origin(name, overrides or [], options, baseline=baseline)
+            code = _sweep_experiment(plan.experiment, origin, options, results, pool, as_json=as_json, as_html=as_html)
+            _save_comparisons([each for each in comparisons if each.file == name], results)
         codes.append(code)
         if code is ExitCode.INTERRUPTED:
             raise typer.Exit(ExitCode.worst(codes))
@@ -101,6 +105,24 @@ def sweep(
         if as_json or comparison.verdict == "pass":  # The text of the others is already printed.
             print_comparison(comparison, as_json=as_json)
     raise typer.Exit(ExitCode.worst(codes))
+
+
+def _origin(name: str, overrides: list[str], options: SweepOptions, *, baseline: bool) -> Origin:
+    """Return what tells a sweep apart from others of the same name. One with other seeds may miss its failures."""
+    origin = Origin.of(find_experiment(name), overrides)
+    if options.first_seed:
+        origin = origin.with_option(f"--from {options.first_seed}")
+    if options.count is not None:
+        origin = origin.with_option(f"--seeds {options.count}")
+    if options.swarm:
+        origin = origin.with_option("--swarm")
+    return origin.with_option("--baseline") if baseline else origin
+
+
+def _save_comparisons(comparisons: list[BaselineComparison], results: Path) -> None:
+    """Keep each beside its sweep, so that the index shows a regression even if no seed has failed."""
+    for comparison in comparisons:
+        write_json(safe_join(results, comparison.experiment, "sweep", BASELINE_FILE), comparison)
 
 
 def _report_unmet_baseline(comparison: BaselineComparison, *, as_json: bool) -> None:
@@ -115,6 +137,7 @@ def _report_unmet_baseline(comparison: BaselineComparison, *, as_json: bool) -> 
 
 def _sweep_experiment(
     experiment: Experiment,
+    origin: Origin,
     options: SweepOptions,
     results: Path,
     pool: JobRunner[SeedJob, SeedResult],
@@ -128,7 +151,7 @@ def _sweep_experiment(
     folders = keep_failures(result, results)
     document = as_document(result, folders)
     print_document(document, sweep_text.render, as_json=as_json)
-    folder = save_search(results, experiment.name, "sweep", document)
+    folder = save_search(results, experiment.name, "sweep", document, origin)
     if as_html:
         from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
         from chaosctl.reports.html.sweep_page import sweep_page  # noqa: PLC0415 - slow to import.

@@ -6,11 +6,14 @@ The options are translated to TOML (see experiment/maelstrom.py), which then run
 
 import re
 import shlex
+from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
+from chaosctl.analysis.history.files.origin import Origin
 from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.report import print_run
 from chaosctl.cli.run import recorded_command
@@ -129,7 +132,7 @@ def try_node(
 
     with recorded_command(results, f"test-{workload}") as command:
         for repetition in range(test_count):
-            plan = _plan(text, None if seed is None else seed + repetition)
+            plan = replace(_plan(text, None if seed is None else seed + repetition), origin=_origin(options, text))
             result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
             command.add(result.folder)
             print_run(result.folder, as_json=as_json)
@@ -140,6 +143,12 @@ def try_node(
 def _plan(text: str, seed: int | None) -> Plan:
     path = Path("chaosctl-test")  # No such file exists. Errors show this name, and programs are looked for beside it.
     return plan_of(load(text, catalogue(), file=str(path)), path, seed=seed, simulate=False)
+
+
+def _origin(options: MaelstromOptions, text: str) -> Origin:
+    """Tell the test apart from others of its workload. The options are many, so a digest stands for them."""
+    digest = sha256(text.encode()).hexdigest()[:8]
+    return Origin("chaosctl test", (" ".join(options.command), f"(options {digest})"))
 
 
 def _program_words(text: str) -> list[str]:

@@ -5,7 +5,7 @@ Loading has these steps:
 1. Parse the text, apply the `--set` overrides, and expand `[system.service]` or a Compose file to `[system.services]`.
 2. Read the user's Python files that the experiment names (own_code.py).
 3. Pick the `Scope` of the subject (validation/scope.py). It has that subject's defaults and checks.
-4. Replace secrets by references, add the subject's defaults, and convert the bounds of thresholds to numbers.
+4. Replace secrets by references, add the name and the subject's defaults, and convert the bounds of thresholds.
 5. Build the tables (toml/tables.py) and name the nodes. Check the options, and then the tables (validation/).
 6. Check each alternative value in `[swarm]`, and what else needs a valid experiment.
 
@@ -47,6 +47,7 @@ from chaosctl.experiment.validation.thresholds import convert_thresholds
 from chaosctl.experiment.values import TomlTable, toml_text
 from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import safe_name
 
 NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
 """These keys do not change what happens in a run: `[swarm]` cannot vary them."""
@@ -82,6 +83,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     # These steps change the raw TOML in place.
     _remove_unusable_swarm_keys(data, diagnostics)
     hide_secrets(data)
+    data.setdefault("name", safe_name(Path(file).stem))
     scope_class.add_defaults(data, catalogue, diagnostics)
     convert_thresholds(data, catalogue, diagnostics)
 

@@ -59,7 +59,7 @@ def run_with_control(
         advice = "Let it use only data that it has created, and name that after $CHAOSCTL_ID."
         raise RunError(f"workload.scenario passes at first, but keeps failing later, also without faults. {advice}")
     notify(f"{operations} is refused without faults too: repeating the run, and accepting that.")
-    fresh_plan = make_plan(plan.experiment, plan.seed)
+    fresh_plan = plan.again()
     fresh_plan.workload.exhaustible |= refused
     return run_on_processes(fresh_plan, results_folder, watch)
 

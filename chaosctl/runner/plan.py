@@ -7,10 +7,11 @@ runner, the checks and the reports use the same values. Several properties give 
       experiment.duration    grace_s                   settle_s
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from msgspec.structs import asdict
 
+from chaosctl.analysis.history.files.origin import Origin
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.analysis.verdict.machine import SCRIPT_ORDER_KEY
 from chaosctl.experiment.model import Experiment
@@ -40,6 +41,12 @@ class Plan:
     seed: int
     subject: Subject
     workload: Workload
+    origin: Origin | None = None
+    """None for the runs of a search."""
+
+    def again(self) -> "Plan":
+        """Return a plan for a repetition. The workload remembers a run, such as its locks, so each needs a new one."""
+        return replace(make_plan(self.experiment, self.seed), origin=self.origin)
 
     # The phases of the run.
 

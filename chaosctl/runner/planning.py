@@ -2,8 +2,10 @@
 
 import secrets
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
+from chaosctl.analysis.history.files.origin import Origin
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
@@ -27,7 +29,16 @@ def load_plans(
 
 def load_plan(path: Path, *, seed: int | None, overrides: Sequence[str], simulate: bool | None) -> Plan:
     """Load one experiment file and plan it as `plan_of` does."""
-    return plan_of(load_file(path, catalogue(), overrides), path, seed=seed, simulate=simulate)
+    plan = plan_of(load_file(path, catalogue(), overrides), path, seed=seed, simulate=simulate)
+    return replace(plan, origin=origin_of_run(path, seed=seed, overrides=overrides, simulate=simulate))
+
+
+def origin_of_run(path: Path, *, seed: int | None, overrides: Sequence[str], simulate: bool | None) -> Origin:
+    """Return what tells a run apart from others of the same name."""
+    origin = Origin.of(path, overrides)
+    if seed is not None:
+        origin = origin.with_option(f"--seed {seed}")
+    return origin.with_option("--simulate") if simulate else origin
 
 
 def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: bool | None) -> Plan:

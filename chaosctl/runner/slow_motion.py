@@ -10,7 +10,7 @@ from pathlib import Path
 
 from chaosctl.analysis.verdict.machine import slowdown_needed
 from chaosctl.runner.control_run import run_with_control
-from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
@@ -36,9 +36,7 @@ def run_slow_enough(
     run = run_on_processes(plan, results_folder, watch, slowdown)
     while slowdown := slowdown_to_repeat(run, slowdown):
         notify(f"This machine became busy during the run: repeating it {slowdown:g} times slower.")
-        # The workload remembers the run, such as the locks that its clients hold, so each run needs a new one.
-        fresh_plan = make_plan(plan.experiment, plan.seed)
-        repetition = run_on_processes(fresh_plan, results_folder, watch, slowdown)
+        repetition = run_on_processes(plan.again(), results_folder, watch, slowdown)
 
         # A check is "suspected" if it found what may be a bug, but could not prove it. Real processes never run the
         # same way twice, so a repetition without a finding may simply have missed that bug. We keep the unknown.

@@ -20,6 +20,7 @@ COMMAND_IN_TEXT = re.compile(rf"chaosctl ({'|'.join(COMMANDS)})\b")
 
 COMMAND_FILES = {f"cli/{entry.function.partition(':')[0]}.py": name for name, entry in COMMANDS.items()}
 PRINTED_BY = COMMAND_FILES | {
+    "analysis/history/files/origin.py": "run sweep explore compare",
     "analysis/importing/checking.py": "check",
     "analysis/importing/inference.py": "check",
     "analysis/importing/data_types.py": "check",
@@ -35,6 +36,7 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/explore_text.py": "explore",
     "reports/searches/findings_text.py": "explore report check",
     "reports/searches/sweep_text.py": "sweep",
+    "runner/planning.py": "run",  # It records the options of a run.
     "search/application/": "explore",
     "search/pool/dask.py": "sweep explore compare",
     "search/compare/columns.py": "compare",

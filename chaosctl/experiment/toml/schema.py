@@ -89,7 +89,7 @@ def schema(catalogue: Catalogue) -> Schema:
         _add_descriptions(definitions[name], model)
 
     experiment = definitions.pop(name_of[Experiment])  # The root is the schema itself, and not one of its `$defs`.
-    experiment["required"] = ["name"]  # Services have a default `duration`, and a file of trials inherits `system`.
+    del experiment["required"]  # `name` and `duration` have defaults, and a file of trials inherits `system`.
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "chaosctl experiment",

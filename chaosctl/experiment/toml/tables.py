@@ -247,7 +247,6 @@ _MAIN_TABLES: dict[str, type[Table]] = {
 """The tables to search when a key appears in the wrong one."""
 
 _MISSING_TOP_LEVEL_MESSAGES = {
-    "name": 'is missing. Write name = "my-test" at the top of the file.',
     "duration": 'is missing. Write duration = "10s" at the top of the file.',
     "system": "is missing. Add a table [system].",
 }

@@ -49,11 +49,10 @@ class PatternScope(Scope):
 
     @classmethod
     def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-        """Add a name and a duration. Report and remove a count of a role, such as `proposers = 2`, in `[system]`."""
+        """Add a duration. Report and remove a count of a role, such as `proposers = 2`, in `[system]`."""
         pattern, system = cls.select(data, catalogue).pattern, data.get("system")
         if pattern is None or not isinstance(system, dict):
             return
-        data.setdefault("name", pattern.name)
         data.setdefault("duration", DEFAULT_DURATION)
         annotations = get_type_hints(pattern.options)
         for path in (("system",), ("system", "options"), ("system", "roles")):

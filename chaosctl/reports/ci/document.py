@@ -12,6 +12,7 @@ import msgspec
 
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.measurements import MeasuredMetric
+from chaosctl.analysis.history.files.origin import Origin, read_origin
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
@@ -38,6 +39,8 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """Increases when a key is removed or changes its meaning."""
     folder: str
     experiment: str
+    origin: Origin | None
+    """Tells apart experiments with the same name. None for a run that a search has recorded."""
     seed: int
     runtime: Literal["simulation", "processes"]
     mechanism: str
@@ -70,6 +73,7 @@ def as_json(run: StoredRun) -> dict[str, Any]:
     report = Report(
         schema=1,
         folder=str(run.folder),
+        origin=read_origin(run.folder),
         **copied_metadata,
         client_kind=run.recording.info.client_kind,
         complete=run.recording.complete,

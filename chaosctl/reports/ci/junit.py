@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from chaosctl.analysis.history.files.exploration import read_exploration
+from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.ci import findings
@@ -35,7 +36,8 @@ COUNTER_BY_ELEMENT = {"failure": "failures", "error": "errors", "skipped": "skip
 def render(run: StoredRun) -> str:
     """Return the XML document. Untrusted text is escaped, including the control characters that XML forbids."""
     suites = Element("testsuites", name="chaosctl")
-    suite = SubElement(suites, "testsuite", name=story_of(run).name)
+    # GitLab keeps only one of several test cases with the same names, which may be the one that passed.
+    suite = SubElement(suites, "testsuite", name=distinct_name(story_of(run).name, run.folder))
     if (exploration := read_exploration(run.folder)) is not None:
         suite.extend(findings.test_cases(exploration))
     else:
@@ -79,7 +81,7 @@ def _serialize(suites: Element) -> str:
 def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     """Add the test case for the run as a whole."""
     story = story_of(run)
-    case = SubElement(suite, "testcase", classname=story.name, name="verdict")
+    case = SubElement(suite, "testcase", classname=str(suite.get("name")), name="verdict")
     lines = [*story.reasons, *summary.problem_lines(run), story.tested]
 
     if (baseline := run.unmet_baseline) and (baseline.worse or story.is_expected):

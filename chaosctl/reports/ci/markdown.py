@@ -13,6 +13,7 @@ part of its text, so everything outside code blocks passes through `escape`.
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
@@ -92,7 +93,7 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
     """Yield the story of a run as blocks: a heading, paragraphs and tables."""
     story = story_of(run)
     sign = UNICODE.verdicts.get(story.verdict, "!")
-    yield f"## {sign} {story.label}: {escape(story.name)} ({story.expectation})"
+    yield f"## {sign} {story.label}: {escape(distinct_name(story.name, run.folder))} ({story.expectation})"
     sentences = [*story.reasons, f"Tested: {story.tested}"]
     yield "  \n".join(map(escape, sentences))  # Two trailing spaces force a line break.
 

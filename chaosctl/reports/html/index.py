@@ -4,13 +4,16 @@ It has an `Entry` for each experiment and search, the unexpected ones first:
 
     ✗ FAIL  raft-crash  (expected pass)     availability 87.8 % (plot)     takeover-time >= 2.10 s (plot)
 
+Results that share a name get an entry each if their files or options differ (`origin.py`).
+
 An entry links to its page, which is written if it is missing or older than its results. What cannot be read gets an
 entry that says so. A folder that has neither runs nor searches is not ours, and is ignored.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -27,9 +30,15 @@ from chaosctl.analysis.history.files.folder import (
     validate_json,
     write_text,
 )
+from chaosctl.analysis.history.files.origin import newest_of_each_origin, read_origin
 from chaosctl.analysis.history.files.run_lookup import read_last_command, runs_of
-from chaosctl.analysis.history.files.search_documents import CompareDocument, ExploreDocument, SweepDocument
-from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.files.search_documents import (
+    BaselineComparison,
+    CompareDocument,
+    ExploreDocument,
+    SweepDocument,
+)
+from chaosctl.analysis.history.files.stored_run import is_unexpected, read_run
 from chaosctl.reports.html import page, trends
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.explore_page import explore_page
@@ -65,10 +74,12 @@ class Entry:
     headline: Headline
     tone: str
     reason: str
-    origin: str
+    tested: str
     """What made it, and when."""
     page: Path | None = None
     metrics: Sequence[trends.Trend] = ()
+    origin: str = ""
+    """The file and the options."""
 
     @property
     def is_expected(self) -> bool:
@@ -84,6 +95,8 @@ def write_index(results: Path) -> Path | None:
     entries += [_entry_or_damage(read, source, results) for read, source in _sources(results)]
     if not entries:
         return None
+    shared_names = Counter(entry.headline.subject for entry in entries)
+    entries = [entry if shared_names[entry.headline.subject] > 1 else replace(entry, origin="") for entry in entries]
     entries.sort(key=lambda entry: (TONES.index(entry.tone), entry.headline.subject))
     unexpected = [entry for entry in entries if not entry.is_expected]
     counts = f"{len(unexpected)} of {len(entries)} not" if unexpected else f"{len(entries)} of {len(entries)}"
@@ -107,24 +120,32 @@ def has_only_searches(results: Path) -> bool:
 
 def _sources(results: Path) -> Iterator[tuple[Callable[[Path], Entry], Path]]:
     """Yield each run folder or document that gets an entry, with the function that reads it."""
+    last_runs: list[Path] = []  # A command may have run one file twice, and its exit code reports both.
+    with suppress(BadInput):
+        last_runs = read_last_command(results).folders(results)
     for experiment in sorted(results.glob("*")):
         if experiment.is_symlink():
             continue
         with suppress(OSError):  # We may not even look inside, so it is not ours.
             runs = runs_of(experiment)
             explorations = [run for run in runs if (run / EXPLORATION_FILE).exists()]
-            if plain := [run for run in runs if run not in explorations]:
-                yield partial(_run_entry, earlier=plain[:-1]), plain[-1]
-            yield from ((_findings_entry, run) for run in explorations[-1:])
-            yield from ((_sweep_entry, file) for file in experiment.glob("sweep/sweep.json"))
-            yield from ((_explore_entry, file) for file in experiment.glob("explore/explore.json"))
+            plain = [run for run in runs if run not in explorations]
+            current = {*newest_of_each_origin(plain), *filter(is_unexpected, set(plain).intersection(last_runs))}
+            for position, run in enumerate(plain):
+                if run in current:
+                    yield partial(_run_entry, earlier=plain[:position]), run
+            yield from ((_findings_entry, run) for run in newest_of_each_origin(explorations))
+            yield from ((_sweep_entry, file) for file in sorted(experiment.glob("sweep*/sweep.json")))
+            yield from ((_explore_entry, file) for file in sorted(experiment.glob("explore*/explore.json")))
             yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
 
 
 def _entry_or_damage(read: Callable[[Path], Entry], source: Path, results: Path) -> Entry:
     place = source.relative_to(results)
     try:
-        return read(safe_join(results, *place.parts))
+        entry = read(safe_join(results, *place.parts))
+        origin = read_origin(source if source.is_dir() else source.parent)
+        return replace(entry, origin=origin.text) if origin else entry
     except DAMAGE as error:
         headline = Headline("broken", "! NO VERDICT", printable(place.parts[0]), "(cannot be read)")
         return Entry(headline, "fail", printable(str(error)), printable(str(place)))
@@ -146,15 +167,28 @@ def _run_entry(folder: Path, earlier: Sequence[Path]) -> Entry:
     story = story_of(run)
     label = f"{UNICODE.verdicts.get(story.verdict, '!')} {story.label}"
     headline = Headline(story.verdict, label, story.name, f"({story.expectation})")
-    tone, reason = story.tone, " ".join(story.reasons[:1])
-    if (baseline := run.unmet_baseline) and story.is_expected:
-        tone, reason = baseline.verdict, baseline_text.reason(baseline)
-        relation = baseline_text.RELATIONS[tone].removeprefix("is ")
-        headline = Headline(tone, f"{UNICODE.verdicts[tone]} {tone.upper()}", story.name, f"({relation} its baseline)")
     sources = [folder / VERDICT_FILE, folder / BASELINE_FILE]
     file = _current_page(folder / HTML_REPORT_FILE, sources, lambda: page.render(run))
-    origin = f"{story.tested}; {trends.start_text(folder)}"
-    return Entry(headline, tone, reason, origin, file, trends.of_runs(run, earlier))
+    tested = f"{story.tested}; {trends.start_text(folder)}"
+    metrics = trends.of_runs(run, _of_same_file(earlier, folder))
+    return _with_baseline(Entry(headline, story.tone, " ".join(story.reasons[:1]), tested, file, metrics), run.baseline)
+
+
+def _of_same_file(runs: Sequence[Path], newest: Path) -> list[Path]:
+    """Leave out the runs that are known to come from another file than the newest."""
+    own = read_origin(newest)
+    return [run for run in runs if not (own and (origin := read_origin(run)) and origin.file != own.file)]
+
+
+def _with_baseline(entry: Entry, baseline: BaselineComparison | None) -> Entry:
+    """Let a comparison that did not pass overrule a result that is as expected."""
+    if baseline is None or baseline.verdict == "pass" or not entry.is_expected:
+        return entry
+    tone = baseline.verdict
+    label = f"{UNICODE.verdicts[tone]} {tone.upper()}"
+    relation = baseline_text.RELATIONS[tone].removeprefix("is ")
+    headline = Headline(tone, label, entry.headline.subject, f"({relation} its baseline)")
+    return replace(entry, headline=headline, tone=tone, reason=baseline_text.reason(baseline))
 
 
 def _findings_entry(folder: Path) -> Entry:
@@ -174,8 +208,10 @@ def _sweep_entry(file: Path) -> Entry:
     html = _search_page(file, lambda: sweep_page(document, _failed_runs(document, file.parent)))
     headline = sweep_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
-    origin = f"sweep; {sweep_text.tested_line(document).removeprefix('Tested: ')}"
-    return Entry(headline, tone, " ".join(sweep_text.summary(document)), origin, html, trends.of_sweep(document))
+    tested = f"sweep; {sweep_text.tested_line(document).removeprefix('Tested: ')}"
+    entry = Entry(headline, tone, " ".join(sweep_text.summary(document)), tested, html, trends.of_sweep(document))
+    baseline_file = safe_join(file.parent, BASELINE_FILE)
+    return _with_baseline(entry, _read(baseline_file, BaselineComparison) if baseline_file.exists() else None)
 
 
 def _failed_runs(document: SweepDocument, sweep_folder: Path) -> Mapping[str, RunLink]:
@@ -190,8 +226,8 @@ def _explore_entry(file: Path) -> Entry:
     html = _search_page(file, lambda: explore_page(document))
     headline = explore_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
-    origin = f"explore; {explore_text.tested_line(document).removeprefix('Tested: ')}"
-    return Entry(headline, tone, " ".join(explore_text.summary(document)), origin, html)
+    tested = f"explore; {explore_text.tested_line(document).removeprefix('Tested: ')}"
+    return Entry(headline, tone, " ".join(explore_text.summary(document)), tested, html)
 
 
 def _compare_entry(file: Path) -> Entry:
@@ -201,8 +237,8 @@ def _compare_entry(file: Path) -> Entry:
     tone = page.tone_of(headline.verdict, document["exit_code"])
     answer, notes = compare_answer.sentences(document), list(compare_text.column_notes(document))
     reason = next(iter(notes + answer if document["exit_code"] else answer + notes), "")
-    origin = f"compare; {trends.start_text(file.parent)}"
-    return Entry(headline, tone, reason, origin, html, trends.of_comparison(document))
+    tested = f"compare; {trends.start_text(file.parent)}"
+    return Entry(headline, tone, reason, tested, html, trends.of_comparison(document))
 
 
 def _newest_comparisons(folder: Path) -> Iterator[Path]:
@@ -212,7 +248,8 @@ def _newest_comparisons(folder: Path) -> Iterator[Path]:
         if not file.parent.is_symlink():  # `latest`
             try:
                 columns = _read(safe_join(file.parent, file.name), CompareDocument)["columns"]
-                newest[repr([(column["experiment"], column["label"], column["set"]) for column in columns])] = file
+                variants = [(column["experiment"], column["label"], column["set"]) for column in columns]
+                newest[repr(variants), read_origin(file.parent)] = file
             except BadInput:
                 newest[file] = file
     yield from newest.values()

@@ -18,10 +18,12 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
 from typing import NamedTuple
 
+from msgspec.structs import replace
 from rich.console import Console, Group, RenderableType
 from rich.segment import Segment
 from rich.text import Text
 
+from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
@@ -63,6 +65,7 @@ class ExperimentSummary(NamedTuple):
     def of(cls, run: StoredRun, symbols: Symbols) -> "ExperimentSummary":
         """Return the verdict of a run, or its regression if the verdict is as expected."""
         story = story_of(run)
+        story = replace(story, name=distinct_name(story.name, run.folder))
         if run.unmet_baseline and story.is_expected:
             return cls(_baseline_headline(run.unmet_baseline, symbols), is_expected=False)
         return cls(headline(story, symbols), story.is_expected)

@@ -24,6 +24,7 @@ from chaosctl.analysis.history.event_types.runner import Died, NoInitOk
 from chaosctl.analysis.history.files import folder as layout
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.files.origin import write_origin
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.services.connections import transport_of
 from chaosctl.experiment.toml.dump import dump
@@ -76,6 +77,8 @@ class RunFolder:
                 data_directory(path, node).mkdir(parents=True)
         except OSError as error:
             raise cannot_write(path, error) from error
+        if plan.origin is not None:
+            write_origin(path, plan.origin)
         run_folder.write_status(RunStatus())
         return run_folder
 

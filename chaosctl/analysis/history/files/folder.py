@@ -5,9 +5,10 @@
         index.html                        the newest verdict of everything below, from `report --html`
         bully-leader-crash/               one folder per experiment
             sweep/, explore/              its newest search of that kind, as sweep.json or explore.json
+            sweep-DIGEST/, explore-DIGEST/    an earlier one of another file or with other options: see `origin.py`
             latest                        a link to its newest run
             2026-07-01T120000Z-42/        one run: UTC time and seed
-                experiment.toml, run.json                                         what ran
+                experiment.toml, run.json, origin.json                            what ran
                 history.jsonl, events.jsonl.gz, messages.jsonl.gz, faults.jsonl   what happened
                 verdict.json, metrics.json, baseline.json                         what follows from it
 
@@ -41,6 +42,7 @@ SCHEMA_VERSION = 1
 
 EXPERIMENT_FILE = "experiment.toml"
 RUN_FILE = "run.json"
+ORIGIN_FILE = "origin.json"
 VERDICT_FILE = "verdict.json"
 INSTANCE_FILE = "instance.json"
 """The checks of a run that is one instance of a search. Only the whole search has a verdict.json."""

@@ -142,6 +142,16 @@ def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | Non
     return verdict, None if metrics is None else RunMetrics(metrics)
 
 
+def is_unexpected(folder: Path) -> bool:
+    """Return whether a run has no readable verdict, an unexpected one, or a baseline that it did not meet."""
+    try:
+        verdict, _metrics = read_results(folder)
+        baseline = _read_optional(safe_join(folder, BASELINE_FILE), BaselineComparison)
+    except BadInput:
+        return True
+    return verdict is None or not verdict.as_expected or (baseline is not None and baseline.verdict != "pass")
+
+
 @progress.step("Reading operations")
 def read_recording(folder: Path, info: RunInfo) -> Recording:
     """Read the rows of a run folder. Events and messages are read only on demand."""

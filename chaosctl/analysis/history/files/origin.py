@@ -1,0 +1,84 @@
+"""Which file and options made a result, so that one result does not hide another with the same name.
+
+The name of an experiment chooses its folder, and it need not be unique: two files may both say `name = "store"`, and
+one file may run with several values of `--set`. If only the newest result of a folder counted, a pass would hide the
+failure before it. So each result has an *origin* in origin.json, and only a newer one of the same origin replaces it.
+
+The runs that a search records have no origin. The search has a result of its own, so any newer run replaces them.
+"""
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+from typing import Self
+
+import msgspec
+
+from chaosctl.analysis.history.files.folder import ORIGIN_FILE, read_json, safe_join, validate_json, write_json
+from chaosctl.analysis.history.files.run_lookup import runs_of
+from chaosctl.support.errors import BadInput
+from chaosctl.support.masking import mask
+from chaosctl.support.text import printable
+
+
+class Origin(msgspec.Struct, frozen=True):
+    """An experiment's file, and the options of the command that change what is tested."""
+
+    file: str
+    """In origin.json, relative to the folder that holds the results, so that it survives a move of the checkout."""
+    options: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, file: Path, overrides: Sequence[str] = (), *options: str) -> Self:
+        """Return the origin of a command with these arguments of `--set`."""
+        return cls(str(file.resolve()), (*(f"--set {override}" for override in overrides), *options))
+
+    def with_option(self, option: str) -> "Origin":
+        return Origin(self.file, (*self.options, option))
+
+    @property
+    def text(self) -> str:
+        """Such as "store.toml --set system.nodes=5"."""
+        return printable(" ".join([self.file, *self.options]))
+
+    @property
+    def digest(self) -> str:
+        """Twelve hex digits for the name of a folder."""
+        return sha256(msgspec.json.encode(self)).hexdigest()[:12]
+
+    def as_stored(self, results: Path) -> "Origin":
+        """Return it as origin.json has it: with a relative path, and without secrets."""
+        file = Path(self.file)
+        with suppress(ValueError):  # A file outside the project keeps its whole path.
+            file = file.relative_to(results.resolve().parent)
+        return Origin(os.fsencode(file).decode(errors="replace"), tuple(mask(list(self.options))))
+
+
+def write_origin(folder: Path, origin: Origin) -> None:
+    """Write the origin of the run or search in RESULTS/EXPERIMENT/FOLDER. Raises RunError."""
+    write_json(folder / ORIGIN_FILE, origin.as_stored(folder.parent.parent))
+
+
+def read_origin(folder: Path) -> Origin | None:
+    """Return the origin of a run or search, or None if it has none that can be read."""
+    with suppress(BadInput):
+        file = safe_join(folder, ORIGIN_FILE)
+        return validate_json(file, read_json(file), Origin)
+    return None
+
+
+def newest_of_each_origin(runs: Sequence[Path]) -> list[Path]:
+    """Return the runs that no newer one has replaced. `runs` and the result have the oldest first."""
+    newest = {origin: run for run in runs if (origin := read_origin(run))}
+    current = {*newest.values(), *runs[-1:]}
+    return [run for run in runs if run in current]
+
+
+def distinct_name(name: str, run: Path) -> str:
+    """Return a run's name, with its origin if others share that name: "store (a.toml --simulate)"."""
+    origin = read_origin(run)
+    if origin is None or all(read_origin(other) in (None, origin) for other in runs_of(run.resolve().parent)):
+        return name
+    return f"{name} ({origin.text})"
