@@ -99,7 +99,7 @@ RAFT = (
         name="no-noop-read",
         edits=(
             Edit(
-                "Replica.answer_reads",
+                "Replica.on_ask_slot",
                 old="read_index = max(self.commit_index, self.noop_index)",
                 new="read_index = self.commit_index",
             ),

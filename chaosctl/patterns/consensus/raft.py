@@ -11,11 +11,14 @@ state_machine.py, which has lastApplied and calls an index a *slot*. (`self.stor
 
 A read adds no entry. The store sends `AskSlot`, and the leader names the index that the read must wait for.
 
+No client waits for a timer. As in etcd, a read begins a round of heartbeats, and a commit is announced at once. The
+periodic heartbeats keep the leader in office, and make up for lost messages.
+
 raft_election.py cites "the paper" (here sections 5.3 and 5.4) and "the thesis", and says which faults Raft survives.
 The names are those of the paper's figure 2. The log is never cut.
 """
 
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import msgspec
 
@@ -118,6 +121,14 @@ MAX_CHOSEN_COMMANDS = 1_000
 """Commands per `Chosen` message. Without a bound, a restarted node would put its whole log into one."""
 
 
+class PendingRead(NamedTuple):
+    """A store's question, the index that answers it, and the round that must confirm the leader first."""
+
+    ask: AskSlot
+    read_index: int
+    round: int
+
+
 class Replica(Voter):
     """A server with a log. On disk: the log, besides the term and the vote. Indexes begin at 1."""
 
@@ -131,7 +142,8 @@ class Replica(Voter):
         self.noop_index = 0  # A leader's first entry of its term.
         self.next_index: dict[str, int] = {}
         self.match_index: dict[str, int] = {}
-        self.reads: list[tuple[int, AskSlot]] = []  # Each with the round of heartbeats that it waits for.
+        self.awaited_by: dict[int, list[str]] = {}  # By index: the nodes whose clients wait for its commit.
+        self.reads: list[PendingRead] = []  # Oldest first.
         self.announced_leader: str | None = None  # What `tell_store` sent last.
         self.announcement_count = 0
         # Nodes that have a store but no voter. They get committed commands from the leader.
@@ -163,6 +175,7 @@ class Replica(Voter):
         self.emit(LeadsWith(term=self.current_term, last=last, terms=self.term_starts(), last_term=self.term_at(last)))
         self.append(len(self.log) + 1, Entry(self.current_term, NOOP))
         self.noop_index = len(self.log)
+        self.awaited_by = {self.noop_index: self.peers}  # Reads wait for it, and so do commands of earlier terms.
         self.reads = []
         self.spawn(self.replicate)
 
@@ -170,29 +183,12 @@ class Replica(Voter):
         """Append a client's command, unless it is in the log and not committed yet, and replicate it."""
         if self.state == LEADER and not self.is_pending(submit.command):
             self.append(len(self.log) + 1, Entry(self.current_term, submit.command))
+            self.awaited_by[len(self.log)] = [submit.src]
             await self.replicate()
 
     def is_pending(self, command: Command) -> bool:
         """Return whether an entry that is not committed yet has this command: then it came twice."""
         return any(entry.command == command for entry in self.log[self.commit_index :])
-
-    async def on_ask_slot(self, ask: AskSlot) -> None:
-        """Let a read wait for the next round of heartbeats. It confirms all reads that came before it (thesis, 6.4)."""
-        if self.state == LEADER:
-            self.reads.append((self.leadership.rounds.current + 1, ask))
-
-    async def answer_reads(self) -> None:
-        """Tell stores which index their reads must wait for, once a majority has answered the round.
-
-        A new leader has all committed entries, but its `commit_index` may be behind until its no-op is committed. A
-        read that waited only for `commit_index` could then miss a finished write. So a read always waits at least for
-        the no-op (6.4, step 1).
-        """
-        read_index = max(self.commit_index, self.noop_index)
-        confirmed_reads = [ask for number, ask in self.reads if number <= self.leadership.rounds.confirmed]
-        del self.reads[: len(confirmed_reads)]  # They are ordered by round.
-        for ask in confirmed_reads:
-            await self.reply(ask, SlotIs(client=ask.client, number=ask.number, slot=read_index))
 
     async def replicate(self) -> None:
         """Send new entries to all followers, then count the own disk."""
@@ -212,7 +208,6 @@ class Replica(Voter):
         """Send AppendEntries to all followers, with entries if they lack some."""
         term = self.current_term
         leading = LeaderIs(leader=self.node_id, last=self.commit_index)
-        await self.answer_reads()  # A leader without followers has nobody else to answer a round.
         for node in self.peers:
             await self.send_entries(node, term)
         await self.tell_store()
@@ -239,6 +234,7 @@ class Replica(Voter):
         """Update `match_index` and `next_index`. If the logs differ, go back and send earlier entries too."""
         await self.on_heartbeat_ack(appended)
         await self.answer_reads()
+        await self.begin_read_round()
         # Check after these awaits: this node may lead a later term by now, with other entries at the same indexes.
         if self.state != LEADER or appended.term != self.current_term:
             return
@@ -267,7 +263,22 @@ class Replica(Voter):
         durable_indexes = [self.synced_index] + [self.match_index[node] for node in self.peers]
         index = sorted(durable_indexes, reverse=True)[self.quorum() - 1]
         if index > self.commit_index and self.may_commit(index):
-            await self.commit(index)
+            await self.commit_and_announce(index)
+
+    async def commit_and_announce(self, index: int) -> None:
+        """Commit up to this index, and tell the followers whose clients wait for that.
+
+        The others learn it from the next AppendEntries. etcd tells all followers, which costs more messages and answers
+        no client sooner.
+        """
+        term = self.current_term
+        waiting_nodes: set[str] = set()
+        for committed in range(self.commit_index + 1, index + 1):
+            waiting_nodes.update(self.awaited_by.pop(committed, ()))
+        await self.commit(index)
+        for node in self.peers:
+            if node in waiting_nodes:
+                await self.send_entries(node, term)
 
     def may_commit(self, index: int) -> bool:
         """Return whether this entry is committed if a majority has it: only if it is of the current term (5.4.2).
@@ -358,6 +369,37 @@ class Replica(Voter):
                 stores += self.learners
             for node in stores:
                 await self.send(node, chosen)
+
+    # Reads (thesis, 6.4), which etcd calls ReadIndex.
+
+    async def on_ask_slot(self, ask: AskSlot) -> None:
+        """Note the index that a read must wait for. It counts once a round that begins after now confirms this leader.
+
+        A new leader has all committed entries, but its `commit_index` may be behind until its no-op is committed. A
+        read that waited only for `commit_index` could then miss a finished write. So a read always waits at least for
+        the no-op (step 1). The round also carries `commit_index` to the follower at which the read waits.
+        """
+        if self.state != LEADER:
+            return
+        read_index = max(self.commit_index, self.noop_index)
+        self.reads.append(PendingRead(ask, read_index, round=self.leadership.rounds.current + 1))
+        await self.begin_read_round()
+
+    async def begin_read_round(self) -> None:
+        """Begin the round that the oldest read waits for, unless it has begun.
+
+        So reads cause one round at a time, and all that arrive meanwhile share the next one. If a round is lost, the
+        next periodic one takes its place.
+        """
+        if self.reads and self.reads[0].round > self.leadership.rounds.current:
+            await self.leadership.begin_round()
+            await self.answer_reads()  # A leader without followers has confirmed the round already.
+
+    async def answer_reads(self) -> None:
+        """Tell stores which index their reads must wait for, once a majority has answered the round."""
+        while self.reads and self.reads[0].round <= self.leadership.rounds.confirmed:
+            ask, read_index, _ = self.reads.pop(0)
+            await self.reply(ask, SlotIs(client=ask.client, number=ask.number, slot=read_index))
 
     # The store on this node.
 

@@ -121,21 +121,50 @@ async def test_command_that_is_under_way_is_not_appended_twice():
 async def test_heartbeat_round_confirms_only_earlier_reads():
     role, calls = await start_leader(A, B, term=4)
     await role.leadership.begin_round()
-    for number in (1, 2):
-        await role.on_ask_slot(AskSlot(src="n3", client="c1", number=number))
+    await role.on_ask_slot(AskSlot(src="n3", client="c1", number=1))
     await role.on_appended(Appended(src="n2", term=4, round=1, success=True, index=3))
     assert not calls.replied
-    await role.leadership.begin_round()
-    await role.on_ask_slot(AskSlot(src="n3", client="c1", number=3))
+    await role.on_ask_slot(AskSlot(src="n3", client="c1", number=2))
     await role.on_appended(Appended(src="n2", term=4, round=2, success=True, index=3))
-    assert calls.replied == [SlotIs(client="c1", number=number, slot=3) for number in (1, 2)]
+    assert calls.replied == [SlotIs(client="c1", number=1, slot=3)]
+
+
+@pytest.mark.trio
+async def test_reads_that_arrive_during_a_round_share_the_next_one():
+    role, calls = await start_leader(term=1)
+    for number in range(10):
+        await role.on_ask_slot(AskSlot(src="n1", client="c1", number=number))
+    assert [append.round for append in calls.sent_of_type(AppendEntries)] == [1, 1]  # One for each follower.
+    for round_ in (1, 2):
+        await role.on_appended(Appended(src="n2", term=1, round=round_, success=True, index=0))
+    assert [append.round for append in calls.sent_of_type(AppendEntries)] == [1, 1, 2, 2]
+    assert [answer.number for answer in calls.replied] == list(range(10))
+
+
+@pytest.mark.trio
+async def test_periodic_round_replaces_the_lost_round_of_a_read():
+    role, calls = await start_leader(term=1)
+    await role.on_ask_slot(AskSlot(src="n1", client="c1", number=1))
+    await role.leadership.begin_round()
+    await role.on_appended(Appended(src="n2", term=1, round=2, success=True, index=1))
+    assert calls.replied == [SlotIs(client="c1", number=1, slot=1)]
+
+
+@pytest.mark.trio
+@pytest.mark.parametrize(("submitter", "told"), [("n1", 0), ("n3", 1)])
+async def test_commit_is_announced_only_to_a_follower_whose_client_waits(submitter, told):
+    role, calls = await start_leader(term=1)
+    await role.on_appended(Appended(src="n2", term=1, round=0, success=True, index=1))
+    await role.on_submit(Submit(src=submitter, command=A.command))
+    calls.log.clear()
+    await role.on_appended(Appended(src="n2", term=1, round=0, success=True, index=2))
+    assert [append.leader_commit for append in calls.sent_of_type(AppendEntries)] == [2] * told
 
 
 @pytest.mark.trio
 async def test_read_waits_for_the_no_op_of_a_new_leader():
     role, calls = await start_leader(A, B, term=4)
     await role.on_ask_slot(AskSlot(src="n3", client="c1", number=1))
-    await role.leadership.begin_round()
     await role.on_appended(Appended(src="n2", term=4, round=1, success=False, index=1))
     assert (role.commit_index, calls.replied) == (0, [SlotIs(client="c1", number=1, slot=3)])
 
@@ -147,5 +176,6 @@ async def test_read_waits_for_the_no_op_of_a_new_leader():
 def test_log_survives_a_leader_crash(simulate):
     run = simulate("raft/crash")
     assert run.verdict == "pass"
-    assert run.metric("longest-unavailability") > run.metric("takeover-time")
+    # At 150 operations per second, one is due within 10 ms of the crash, and waits for the new leader.
+    assert run.metric("latency-max") > 1000 * run.metric("takeover-time") - 10
     assert run.metric("lost-writes") == run.metric("stale-reads") == 0
