@@ -184,7 +184,7 @@ RAFT_ELECTION = (
                 "Leadership.answer_when_confirmed",
                 old="if not self.rounds.add_waiter(request):",
                 new="""
-                self.rounds.waiting.append((self.rounds.current, request))
+                self.rounds.waiting.append((max(self.rounds.current, self.rounds.confirmed + 1), request))
                 if False:
                 """,
             ),

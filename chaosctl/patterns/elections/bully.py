@@ -247,7 +247,7 @@ class Member(Role["BullyOptions"]):
         for request in self.rounds.pop_confirmed_requests():
             await self.reply(request, WhoLeadsOk(leader=self.node_id, term=term))
         # These clients asked after the confirmed round had begun, so they need a round of their own.
-        if self.rounds.waiting and self.rounds.is_idle:
+        if self.rounds.is_round_needed:
             await self.send_heartbeats()
 
     def stop_serving(self, why: str) -> None:
@@ -263,7 +263,7 @@ class Member(Role["BullyOptions"]):
     async def on_who_leads(self, request: WhoLeads) -> None:
         """As the leader, answer after the next round of heartbeats. Else ask the coordinator."""
         if self.is_serving and self.rounds.add_waiter(request):
-            if self.rounds.is_idle:  # Else the next round begins when this one is answered.
+            if self.rounds.is_round_needed:
                 await self.send_heartbeats()
         elif self.coordinator is not None and self.coordinator != self.node_id and not request.forwarded:
             await self.forward(request, self.coordinator)

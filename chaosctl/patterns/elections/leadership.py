@@ -96,9 +96,16 @@ class HeartbeatRounds:
         self.waiting: list[tuple[int, Message]] = []  # Each request with the round that it waits for, oldest first.
 
     @property
-    def is_idle(self) -> bool:
-        """Whether every round that has begun is confirmed."""
-        return self.confirmed == self.current
+    def is_round_needed(self) -> bool:
+        """Whether the oldest request waits for a round that has not begun.
+
+        So clients cause one round at a time, and those that arrive meanwhile share the next one. A periodic round that
+        is under way delays nobody, or else latency would depend on the time between heartbeats.
+        """
+        if not self.waiting:
+            return False
+        awaited_round, _ = self.waiting[0]
+        return awaited_round > self.current
 
     def begin(self) -> int:
         """Begin a round, and return its number."""

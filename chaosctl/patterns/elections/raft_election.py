@@ -470,7 +470,7 @@ class Leadership:
             return
         for request in self.rounds.pop_confirmed_requests():
             await self.voter.reply(request, WhoLeadsOk(leader=self.voter.node_id, term=self.term))
-        if self.rounds.waiting and self.rounds.is_idle:
+        if self.rounds.is_round_needed:
             await self.begin_round()
 
     def is_majority(self, backers: set[str]) -> bool:
@@ -481,7 +481,7 @@ class Leadership:
         """Let a client wait for a round that begins after its question."""
         if not self.rounds.add_waiter(request):
             await self.voter.refuse(request)
-        elif self.rounds.is_idle:  # Else the next round begins when this one is answered.
+        elif self.rounds.is_round_needed:
             await self.begin_round()
 
     async def refuse_all(self) -> None:

@@ -266,7 +266,7 @@ class RingMember(Role["RingOptions"]):
             self.emit(BecameLeader(term=self.term))
         for request in self.circuits.pop_confirmed_requests():
             await self.reply(request, WhoLeadsOk(leader=self.node_id, term=elected.term))
-        if self.circuits.waiting and self.circuits.is_idle:
+        if self.circuits.is_round_needed:
             self.spawn(self.begin_circuit)
 
     def is_quorum(self, members: set[str]) -> bool:
@@ -286,7 +286,7 @@ class RingMember(Role["RingOptions"]):
     async def on_who_leads(self, request: WhoLeads) -> None:
         """As the leader, answer after the next circuit. Else ask the leader."""
         if self.is_serving and self.circuits.add_waiter(request):
-            if self.circuits.is_idle:  # Else the next circuit begins when this one is back.
+            if self.circuits.is_round_needed:
                 await self.begin_circuit()
         elif self.leader is not None and self.leader != self.node_id and not request.forwarded:
             await self.forward(request, self.leader)
