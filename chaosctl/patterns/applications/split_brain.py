@@ -9,6 +9,9 @@ of one side replace those of the other, and entries that clients were told of ar
 The bully member on the same node (bully.py) says who leads. A new leader asks the other copies for their entries and
 continues with the newest ones. From then on, the copies accept nothing from older leaders.
 
+An entry costs one round of messages, because enough copies accept it only from a node that still leads. An answer that
+adds no entry, such as the balance, has no such proof. So the leader first has a round of heartbeats confirm it.
+
 A *term* is the number of one leadership, and a newer leader has a higher one. A leader *takes over* when the first
 client's request of its term arrives: it sends `Ask`, collects each copy's `Have`, and keeps the newest entries. It then
 sends entries in `Append`, and counts each `Appended`. To *book* is to add an entry, and its *place* is its position.
@@ -89,6 +92,10 @@ class StatementOk(Message):
     entries: list[Entry]
 
     caption = "statement ok"
+
+
+class WhoIsFollowed(Message):
+    """The account asks the member on its node whom that follows. The answer, `WhoLeadsOk`, may be out of date."""
 
 
 class Ask(Message):
@@ -222,6 +229,17 @@ class Ledger:
 # The account: every node has a copy, and may lead.
 
 
+class AccountMember(Member):
+    """A member of the bully election, which also tells the account on its node where to send requests."""
+
+    async def on_who_is_followed(self, request: WhoIsFollowed) -> None:
+        """Name the coordinator without asking another node. Refuse if none is known, or if this one may not serve."""
+        if self.coordinator is None or (self.coordinator == self.node_id and not self.is_serving):
+            await self.refuse(request)
+        else:
+            await self.reply(request, WhoLeadsOk(leader=self.coordinator, term=self.term))
+
+
 MAX_REPEATED_ENTRIES = 200
 """A copy that lacks more entries than this gets them again only after it has answered."""
 
@@ -262,6 +280,8 @@ class Account(Role["SplitBrainOptions"]):
             forwarded = on_behalf_of(Book(number=book.number, amount=book.amount, forwarded=True), book)
             await self.reply(book, await self.forward(leader, forwarded, BookOk))
             return
+        if self.ledger.balance + book.amount < 0:
+            await self.confirm_leadership()  # A refusal adds no entry, and a newer leader may have more money.
         if book.number not in self.ledger.places:
             if self.ledger.balance + book.amount < 0:
                 raise RpcError(ErrorCode.ABORT, f"no cover: there are {self.ledger.balance}")
@@ -275,6 +295,7 @@ class Account(Role["SplitBrainOptions"]):
         if leader != self.node_id:
             await self.reply(balance, await self.forward(leader, Balance(forwarded=True), BalanceOk))
             return
+        await self.confirm_leadership()
         answer = BalanceOk(place=len(self.ledger.entries), balance=self.ledger.balance)
         await self.answer_when_copied(balance, len(self.ledger.entries), answer)
 
@@ -284,20 +305,27 @@ class Account(Role["SplitBrainOptions"]):
         if leader != self.node_id:
             await self.reply(statement, await self.forward(leader, Statement(forwarded=True), StatementOk))
             return
+        await self.confirm_leadership()
         entries = list(self.ledger.entries)
         await self.answer_when_copied(statement, len(entries), StatementOk(entries=entries))
 
     async def find_leader_or_take_over(self, *, forwarded: bool) -> str:
-        """Ask the member on this node who leads. If it is this node, take over the account first.
+        """Return the leader as far as this node knows. If it is this node, take over the account first.
 
         Raises RpcError if no node may work, or if a request that was `forwarded` has reached the wrong node.
         """
-        confirmed = await self.rpc(self.node_id, WhoLeads(), self.options.request_timeout, WhoLeadsOk)
-        if confirmed.leader == self.node_id:
-            await self.take_over(confirmed.term)
+        followed = await self.rpc(self.node_id, WhoIsFollowed(), self.options.request_timeout, WhoLeadsOk)
+        if followed.leader == self.node_id:
+            await self.take_over(followed.term)
         elif forwarded:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "another one leads by now", leader=confirmed.leader)
-        return confirmed.leader
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "another one leads by now", leader=followed.leader)
+        return followed.leader
+
+    async def confirm_leadership(self) -> None:
+        """Wait until a new round of heartbeats shows that this node still leads. Raises RpcError if it does not."""
+        question = WhoLeads(forwarded=True)  # So that the member does not pass it on to another leader.
+        confirmed = await self.rpc(self.node_id, question, self.options.request_timeout, WhoLeadsOk)
+        await self.take_over(confirmed.term)  # This node may lead a newer term by now.
 
     async def forward(self, leader: str, request: Message, answer: type[MessageT]) -> MessageT:
         """Ask the leader. If it refuses or does not answer, so does this node."""
@@ -495,7 +523,7 @@ class SplitBrainOptions(BullyOptions, frozen=True):
 SPLIT_BRAIN = Pattern(
     name="split-brain",
     summary="One replicated bank account. During a partition, both sides work or only a majority",
-    roles=AlwaysAnswering({"member": Member, "account": Account}),
+    roles=AlwaysAnswering({"member": AccountMember, "account": Account}),
     roles_on_every_node=("member", "account"),
     workloads=("account",),
     checks=(
