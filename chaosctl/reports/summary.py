@@ -48,6 +48,7 @@ DEFAULT_METRICS = (
     "stale-reads",
     "takeover-time",
     "recovery-time",
+    "decision-latency",
     "latency-p50",
     "latency-p95",
     "throughput",

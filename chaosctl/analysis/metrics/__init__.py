@@ -37,6 +37,7 @@ METRICS: dict[str, str] = {
     "damaging-writes": "chaosctl.analysis.metrics.elections:DamagingWrites",
     "premature-beliefs": "chaosctl.analysis.metrics.consensus:PrematureBeliefs",
     "time-to-chosen": "chaosctl.analysis.metrics.consensus:TimeToChosen",
+    "decision-latency": "chaosctl.analysis.metrics.consensus:DecisionLatency",
     "ballots-wasted": "chaosctl.analysis.metrics.consensus:BallotsWasted",
     "mistake-rate": "chaosctl.analysis.metrics.failure_detectors:MistakeRate",
     "query-accuracy": "chaosctl.analysis.metrics.failure_detectors:QueryAccuracy",

@@ -7,6 +7,7 @@ single-decree Paxos has only slot 0. A value is chosen once a quorum of acceptor
 from collections import defaultdict
 from typing import ClassVar
 
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.choices import SINGLE_DECREE_WORKLOAD, first_choices
 from chaosctl.analysis.history.event_types.consensus import (
     Accepted,
@@ -22,7 +23,7 @@ from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.analysis.metrics.needs import AnyOf
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 _SlotBallot = tuple[int, Ballot]
 """A slot and a ballot in it. Multi-Paxos uses the same ballot for many slots."""
@@ -109,3 +110,29 @@ class TimeToChosen:
         waited = MeasuredValue(max(0, info.end_ns - start_ns) / NS_PER_S, samples=1)
         waited.mark_as_lower_bound()
         return [waited]
+
+
+class DecisionLatency:
+    """Time from the first proposal of a client until a client is told the chosen value.
+
+    Single-decree Paxos decides only once, and nodes answer later proposals from memory. So the percentiles of latency
+    describe those answers. Compare this metric with the latency of a system that decides on every operation.
+    """
+
+    unit: ClassVar[str] = "ms"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs = (AnyOf(workloads=(SINGLE_DECREE_WORKLOAD,)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the time, or a lower bound if no client was told; nothing without a proposal."""
+        recording = observed.recording
+        proposals = calls_of(recording, "propose")
+        if recording.info.workload != SINGLE_DECREE_WORKLOAD or not proposals:
+            return []
+        answers_ns = [call.ended_ns for call in proposals if call.outcome == "ok"]
+        end_ns = min(answers_ns) if answers_ns else max(call.ended_ns for call in proposals)
+        latency = MeasuredValue((end_ns - proposals[0].invoked.time) / NS_PER_MS, samples=1)
+        if not answers_ns:
+            latency.mark_as_lower_bound()
+        return [latency]

@@ -12,6 +12,7 @@ from chaosctl.support.text import printable
 
 CLIENT_METRICS = (
     "availability",
+    "decision-latency",
     "latency-p50",
     "latency-p95",
     "throughput",

@@ -37,7 +37,8 @@ class FinalReadOptions(Options, frozen=True):
 class Consensus(Workload):
     """Clients `propose` different values and learn which one is chosen. At the end, they ask every learner.
 
-    `learn` returns the value that the node has learned, or null.
+    Only the first proposals decide anything, so read `decision-latency` rather than the median latency. `learn`
+    returns the value that the node has learned, or null.
     """
 
     Options = FinalReadOptions
