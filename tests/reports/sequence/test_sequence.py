@@ -47,12 +47,12 @@ FIGURES = {
     ],
     "raft-election/leader-crash": [
         "n2 crash",
-        "n4>n1,!n2,n3,n5 request vote, term 2",
-        "n1,n3,n5>n4 vote yes, term 2",
-        "n4 leads term 2",
-        "n4>client ok",
+        "n1>!n2,n3,n4,n5 request vote, term 2",
+        "n3,n4,n5>n1 vote yes, term 2",
+        "n1 leads term 2",
+        "n1>client ok",
         "n2 restart",
-        "n2 follows n4",
+        "n2 follows n1",
     ],
     "split-brain/two-three-both-serve": [
         "A partition",
@@ -144,7 +144,7 @@ FIGURES = {
     ],
     "bully/leader-crash": ["n5 crash", "n4>!n5 election", "n4>n3 answer", "n4>n1,n2,n3 coordinator", "n4 leads"],
     "leader-workers/hot-automatic": ["n1>n2 append to", "n2>n1 append ok", "n1 crash", "n2>.* claim", "n2 leads"],
-    "raft/crash": ["n2 crash", ".* request vote", ".* vote yes", "n5 leads", "client>n5", "n5>.* append", "n5>client"],
+    "raft/crash": ["n2 crash", ".* request vote", ".* vote yes", "n1 leads", "client>n1", "n1>.* append", "n1>client"],
 }
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 
