@@ -33,6 +33,7 @@ TABLES: dict[str, type[BaseModel]] = {
     "`[network]`": model.NetworkTable,
     "`[[network.links]]`": model.LinkRule,
     "`[disk]`": model.DiskTable,
+    "`[cpu]`": model.CpuTable,
     "`[workload]`": model.WorkloadTable,
     "`[[workload.stages]]`": model.Stage,
     "`[[workload.script]]`": model.ScriptStep,

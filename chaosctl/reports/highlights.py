@@ -75,7 +75,7 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     measured = [highlight for highlight in candidates if highlight is not None]
     lines = Counter(highlight.name for highlight in measured)  # Two values of one metric must say how they differ.
     measured = [each._replace(note=each.note or "whole run") if lines[each.name] > 1 else each for each in measured]
-    return [*measured[:MAX_METRICS], *_waiting_operations(run), *_risen_latency(run)]
+    return [*measured[:MAX_METRICS], *_waiting_operations(run), *_risen_latency(run), *_busiest_node(run, measured)]
 
 
 def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
@@ -168,6 +168,17 @@ def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
             value = format_rounded(latencies["faults"], "ms")
             yield Highlight(name, value, _with_warning(run, name, note), PHASE_LABELS["faults"])
             return
+
+
+def _busiest_node(run: StoredRun, shown: list[Highlight]) -> Iterator[Highlight]:
+    """Yield the bottleneck of a simulation with `[cpu]`, unless its busy share has a line already."""
+    shares = run.metrics.values_of("busy-share") if run.metrics else []
+    by_node = {share.node: share.value or 0 for share in shares if share.node and share.phase == "all"}
+    if run.metrics and by_node and all(each.name != "busy-share" for each in shown[:MAX_METRICS]):
+        node = max(by_node, key=by_node.__getitem__)
+        queue = run.metrics.find("queue-length", node=node)
+        note = printable(f"{node}, the busiest node; its queue held up to {queue.value if queue else 0:.0f}")
+        yield Highlight("busy-share", format_rounded(by_node[node], "share"), note, note)
 
 
 def _unsent_operations(run: StoredRun) -> Highlight | None:

@@ -18,6 +18,7 @@ from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResul
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.verdict.machine import slowdown_advised
+from chaosctl.analysis.verdict.overload import describe_overloads
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.system_text import system_text
 from chaosctl.reports.causes import likely_causes
@@ -127,6 +128,10 @@ def _reasons(run: StoredRun) -> Iterator[str]:
             yield from _why_unknown(verdict)
         case _:
             yield _pass_summary(verdict)
+    overload = describe_overloads(run.recording)
+    shown_doubts = verdict.reasons[:MAX_REASONS] if verdict.verdict == "unknown" else []
+    if overload and not any(overload in doubt for doubt in shown_doubts):
+        yield printable(overload)
     yield from map(printable, likely_causes(run))
     info = run.recording.info
     if info.timeout_warning and info.timeout_advice not in verdict.why:

@@ -29,6 +29,10 @@ MAX_SCRIPT_STALL_S = 0.005
 MIN_RECOVERY_TRIES = 8
 """The default `recovery_timeout` spans at least this many client timeouts."""
 
+CPU_NEEDS_SIMULATION = (
+    "cpu: cannot run on processes, which use this machine's real processors. Use --simulate, or remove [cpu]."
+)
+
 NEVER_NS = 2**62
 """A time that no run reaches."""
 
@@ -121,6 +125,7 @@ class Plan:
             is_closed_loop=experiment.is_closed_loop,
             client_kind=experiment.client_kind,
             is_scripted=bool(workload.script),
+            load_keys=tuple(key for key in ("stages", "retries") if getattr(workload, key)),
             is_simulated=is_simulated,
             extra_recovery_s=subject.extra_recovery_s,
             short_timeouts=subject.timeouts.too_short_options,

@@ -127,6 +127,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """Whether the clients of the load are "pinned" to their node, or have "failover". Empty without a load."""
     is_scripted: bool = False
     """Whether clients send only the operations of `workload.script`."""
+    load_keys: tuple[str, ...] = ()
+    """The keys of `[workload]` that add to the load of its `rate`: "stages" and "retries"."""
     states: dict[str, tuple[str, ...]] = {}
     """For each state of a transaction or message, all states that may follow it."""
     initial: Any = None

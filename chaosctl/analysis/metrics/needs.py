@@ -38,6 +38,7 @@ LEADER = Feature(
     "this system reports no leader",
 )
 PATTERN = Feature(lambda scope: scope.pattern is not None, "only patterns have it")
+CPU = Feature(lambda scope: scope.experiment.cpu is not None, "there is no [cpu]")
 MESSAGES = Feature(
     lambda scope: not scope.experiment.system.services, "chaosctl does not see the messages between servers"
 )

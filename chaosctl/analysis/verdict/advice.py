@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.event_types.runner import NeverAsked
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME
@@ -133,16 +134,28 @@ def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
 
 
 def timeout_advice(recording: Recording) -> str:
-    """Return the advice for operations that timed out, where the system may be merely slow."""
+    """Return the advice for operations that timed out, where the system may be merely slow.
+
+    A longer timeout does not help an overloaded node, because its queue would only grow longer.
+    """
+    if overloads := overloads_of(recording):
+        return f"{overloads[0].node} was overloaded. {capacity_advice(recording)}"
     timeout_s = max(SLOW_SYSTEM_HEADROOM * recording.info.timeout, CLIENT_TIMEOUT_S)
     return f'If answers take longer, set workload.timeout = "{timeout_s:g}s".'
 
 
+def capacity_advice(recording: Recording) -> str:
+    """Return the advice for a simulated node that had too much work."""
+    return f"Reduce {load_key(recording)}, or lower cpu.message."
+
+
 def load_key(recording: Recording) -> str:
-    """Return the key that decides how much the clients send."""
+    """Return the key that decides how much the clients send, or several with "or" between them."""
     if recording.info.is_scripted:
         return "workload.script"
-    return "workload.clients" if recording.info.is_closed_loop else "workload.rate"
+    if recording.info.is_closed_loop:
+        return "workload.clients"
+    return " or ".join(f"workload.{key}" for key in ("rate", *recording.info.load_keys))
 
 
 def error_text(call: Call) -> str:
@@ -169,4 +182,6 @@ def _untested_with_advice(recording: Recording, why: str, advice: str, counts: d
     was_interrupted = not recording.complete  # The same experiment may give a result if it runs to its end.
     if is_imported or was_interrupted:
         return untested(why, **counts)
+    if advice != REMOVE_CHECK_ADVICE and any(overload.is_lasting for overload in overloads_of(recording)):
+        advice = capacity_advice(recording)  # More time and more operations do not help an overloaded system.
     return untested(f"{why} {advice}", **counts)

@@ -24,6 +24,7 @@ from chaosctl.analysis.verdict.blame import with_blamed_fault
 from chaosctl.analysis.verdict.coverage import coverage_gaps
 from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.analysis.verdict.machine import describe_busy_machine, describe_disturbance
+from chaosctl.analysis.verdict.overload import OVERLOADED
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import ExpectTable
@@ -161,7 +162,9 @@ def _with_overriding_reason(
     for name, check in checks.items():
         if check.is_suspected:
             # The check found what may be a bug, but the run could not prove it. No other reason may hide that.
-            return [_reason_from(name, check), *doubts]
+            # Only an overload comes before it, as its likely cause.
+            overloads = [doubt for doubt in doubts if doubt.cause == OVERLOADED]
+            return [*overloads, _reason_from(name, check), *(doubt for doubt in doubts if doubt not in overloads)]
     advice = recording.info.timeout_advice  # Set if the system's timeouts are too short for its network.
     if advice and recording.complete:
         return [_Reason(advice, cause="short-timeouts"), *doubts]

@@ -14,7 +14,8 @@ a crashed leader is back at 9.5 s, the system may need 2 s to recover, and the g
     At the end, no node leads. The system may need 2 s, but it had only 0.5 s. Set grace = "2s".
 
 This result is *suspected*: it may be a bug, but the run does not prove that, so its verdict is unknown. A result is
-also suspected if a necessary node was down, or if a busy machine took the time away. Otherwise the check fails.
+also suspected if a necessary node was down, or if a busy machine took the time away. A simulated node that is saturated
+with work hinders the system as a fault does, so the time counts only from its end. Otherwise the check fails.
 """
 
 import math
@@ -27,8 +28,11 @@ from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.history.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import Overdue
+from chaosctl.analysis.history.overloads import saturated_spans
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import overlapping_spans
+from chaosctl.analysis.verdict.advice import capacity_advice
 from chaosctl.analysis.verdict.machine import describe_busy_machine, time_lost_ns
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.support.units import NS_PER_S
@@ -44,6 +48,9 @@ MIN_DELAY_SHARE = 0.05
 
 RESTART_NS = NS_PER_S
 """When we advise a longer run because a node was down, we assume that the node takes this long to start."""
+
+RECENT_SATURATION_NS = NS_PER_S // 4
+"""A saturation that was recorded this shortly before a check looked may not have ended: samples come at intervals."""
 
 MoreTime = dict[str, float]
 """The values that `grace` or `settle` must have in the experiment file, in seconds, such as {"grace": 2}."""
@@ -75,12 +82,14 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     finding = result.overdue
     if finding is None:
         return result
-    if info.short_timeouts and info.timeout_advice:
-        # The system's timeouts are too short for the network. Even a correct system may then never make progress.
-        return as_suspected(result, info.timeout_advice)
 
     # When the check last saw that the thing had not happened: by default, at the end of the grace period.
     checked_at_ns = info.end_ns if finding.until_ns is None else finding.until_ns
+    # Even a correct system may never make progress if its timeouts are too short for the network, or it has no time.
+    short_timeouts = info.timeout_advice if info.short_timeouts else ""
+    if reason := short_timeouts or why_no_spare_capacity(recording, checked_at_ns):
+        return as_suspected(result, reason)
+
     down_nodes = nodes_down_at(recording, checked_at_ns).intersection(finding.waits_for) | _servers_down(recording)
     if down_nodes:
         # Once the nodes are back, the system must recover and do what is overdue. These two times run in parallel.
@@ -102,6 +111,14 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
         if not limit.is_used_up_by(undisturbed_ns):
             return suspected_on_busy_machine(result, recording)
     return result
+
+
+def why_no_spare_capacity(recording: Recording, time_ns: int) -> str | None:
+    """Return a reason with advice if a simulated node was saturated just before this time. More time may not help."""
+    spans = saturated_spans(recording)
+    if not overlapping_spans(spans, (time_ns - RECENT_SATURATION_NS, time_ns)):
+        return None
+    return f"A node was still busy all the time, so this may only be late. {capacity_advice(recording)}"
 
 
 def _time_limits(recording: Recording, finding: Overdue, checked_at_ns: int) -> list[_TimeLimit]:
@@ -136,6 +153,8 @@ def _fault_ends_ns(recording: Recording, finding: Overdue, checked_at_ns: int) -
         # A check may report an outage in the middle of a run. Faults that started after it cannot explain it.
         if fault.start_ns <= checked_at_ns:
             yield max(fault.end_ns, fault.start_ns + stalls_ns.get(fault.row.occurrence, 0))
+
+    yield from (end_ns for start_ns, end_ns in saturated_spans(recording) if start_ns <= checked_at_ns)
 
     # A crash ends when chaosctl starts the process again, but the process serves only once it is ready.
     ready_times_ns = [event.time for event in events_of(recording, ServerStarted)]

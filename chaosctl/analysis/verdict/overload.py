@@ -1,18 +1,27 @@
-"""Decides whether a service was overloaded even without faults, and advises a rate that it can serve.
+"""Decides whether a run shows only that the system was *overloaded*: it got more work than it could do in time.
 
-Queues take time to grow, so the short window of `steady_state.py` may not show an overload. Here all *calm* times
-count: before the first fault, and in a stepwise run from each recovery to the next fault.
+Such a run cannot pass, because checks pass easily while little is served. Nor does the overload fail it, because every
+system has a limit. A threshold can.
+
+The queue of a simulated node is recorded (`history/overloads.py`). The run may overload it on purpose, and can still
+pass if the system recovers while clients send.
+
+Of a service, chaosctl sees only the answers, so it recognizes an overload by those that are late without any fault.
+Queues take time to grow, so the short window of `steady_state.py` may not show that. Here all *calm* times count:
+before the first fault, and in a stepwise run from each recovery to the next fault.
 """
 
 from statistics import mean
 
+from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned, StepEnded
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME, NOT_SENT
 from chaosctl.analysis.history.spans import Span
-from chaosctl.analysis.verdict.advice import error_text, load_key, timeout_advice
+from chaosctl.analysis.verdict.advice import capacity_advice, error_text, load_key, timeout_advice
 from chaosctl.support.units import NS_PER_S, round_rate
 
 MIN_CALLS = 10
@@ -27,8 +36,42 @@ MAX_LATE_SHARE = 0.2
 LOAD_SHARE = 0.4
 """A rate should be this share of what a service can serve. Operations come at random times, and form queues."""
 
+OVERLOADED = "overloaded"
+"""The cause of the verdict on a run that ended with an overloaded node."""
 
-def why_overloaded(recording: Recording) -> str | None:
+
+def why_still_overloaded(recording: Recording) -> str | None:
+    """Return which simulated node had not recovered from an overload when the load ended, if any."""
+    overloads = overloads_of(recording)
+    if not overloads or not overloads[0].is_lasting:
+        return None
+    advice = capacity_advice(recording)
+    if recording.faults or "stages" in recording.info.load_keys:  # The cause of the overload may be over.
+        advice += " To give it more time to recover, raise `grace`."
+    return f"{describe_overloads(recording)} {advice}"
+
+
+def describe_overloads(recording: Recording) -> str:
+    """Return sentences about the worst overload of a simulated node, or "" if there was none."""
+    overloads = overloads_of(recording)
+    if not overloads:
+        return ""
+    worst = overloads[0]
+    until = "until the load ended" if worst.is_lasting else f"to {worst.end_ns / NS_PER_S:.1f} s"
+    queue = f"up to {count_text(worst.queue, 'message')} in its queue"
+    dropped = f", {worst.dropped} dropped" if worst.dropped else ""
+    text = (
+        f"{worst.node} was overloaded from {worst.start_ns / NS_PER_S:.1f} s {until}: "
+        f"{100 * worst.busy_share:.0f} % busy, {queue}, waits of up to {worst.wait_ns / NS_PER_S:.3g} s{dropped}."
+    )
+    others = sorted({overload.node for overload in overloads} - {worst.node})
+    return f"{text} Also overloaded: {', '.join(others)}." if others else text
+
+
+# Services.
+
+
+def why_service_was_overloaded(recording: Recording) -> str | None:
     """Return why a service did not serve its workload in the calm times, if it did not."""
     info = recording.info
     if info.sees_messages or info.is_lossy or info.is_scripted:
@@ -76,7 +119,7 @@ def _best_availability(calls: list[Call]) -> float:
 def _rate_advice(recording: Recording) -> str:
     """Advise a rate from the fastest answers, which have not waited in a queue. It is at most half of the run's."""
     answered = [call for call in calls_of(recording) if call.is_answered]
-    if recording.info.is_closed_loop:
+    if recording.info.is_closed_loop or "stages" in recording.info.load_keys:
         return f"Reduce {load_key(recording)}."
     if not answered:
         return timeout_advice(recording)

@@ -20,13 +20,14 @@ from chaosctl.analysis.checks.evidence import at_time
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.leadership import leader_sets_between
+from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import ORDINARY_REFUSALS, FaultRow
 from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.history.trials import TrialEnded
 from chaosctl.analysis.metrics.degradation import MIN_STREAKS
-from chaosctl.analysis.verdict.advice import advice_on_failures, error_text, load_key
-from chaosctl.analysis.verdict.overload import why_overloaded
+from chaosctl.analysis.verdict.advice import advice_on_failures, capacity_advice, error_text, load_key
+from chaosctl.analysis.verdict.overload import describe_overloads, why_service_was_overloaded
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 STEADY_WINDOW_NS = 500 * NS_PER_MS
@@ -53,7 +54,7 @@ class _Window(NamedTuple):
 
 def why_not_steady(recording: Recording) -> list[str]:
     """Return each reason why the system did not work without faults; none if it did."""
-    if overload := why_overloaded(recording):  # It may not show in so short a window.
+    if overload := why_service_was_overloaded(recording):  # It may not show in so short a window.
         return [overload]
     applied_faults = [row for row in recording.faults if row.phase == "applied"]
     if not applied_faults:
@@ -70,7 +71,11 @@ def why_not_steady(recording: Recording) -> list[str]:
     worked_on_lossy_network = recording.info.is_lossy and _startup_end_ns(recording) < first_fault.time
     if hit_startup or worked_on_lossy_network:
         return list(_problems_in_whole_run(recording, first_fault.time))
-    return list(_problems_in_window(recording, window))
+    problems = list(_problems_in_window(recording, window))
+    overloads = overloads_of(recording)
+    if problems and any(each.start_ns < window.fault_ns and window.start_ns < each.end_ns for each in overloads):
+        return [f"{describe_overloads(recording)} That began before the first fault. {capacity_advice(recording)}"]
+    return problems
 
 
 def _startup_end_ns(recording: Recording) -> int:

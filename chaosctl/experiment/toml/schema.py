@@ -12,6 +12,7 @@ from pydantic.json_schema import JsonSchemaMode, models_json_schema
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
+    CpuTable,
     DiskTable,
     EffectQuery,
     ExpectTable,
@@ -47,6 +48,7 @@ TABLES = (
     NetworkTable,
     LinkRule,
     DiskTable,
+    CpuTable,
     WorkloadTable,
     Stage,
     ScriptStep,

@@ -17,6 +17,7 @@ from pydantic.fields import FieldInfo
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
+    CpuTable,
     DiskTable,
     ExpectTable,
     Experiment,
@@ -241,6 +242,7 @@ _MAIN_TABLES: dict[str, type[Table]] = {
     "system": SystemTable,
     "network": NetworkTable,
     "disk": DiskTable,
+    "cpu": CpuTable,
     "workload": WorkloadTable,
     "expect": ExpectTable,
 }

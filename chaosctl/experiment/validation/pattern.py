@@ -30,7 +30,7 @@ DEFAULT_DURATION = "3s"
 class PatternScope(Scope):
     """`system.pattern`. A pattern declares most of its own defaults."""
 
-    own_keys = (("system", "broken"), ("system", "roles"), ("system", "options"))
+    own_keys = (("system", "broken"), ("system", "roles"), ("system", "options"), ("cpu",))
     target_keywords = (*GENERIC_TARGETS, *LEADER_TARGETS, FOLLOWER)
     pattern: Pattern
 
@@ -90,6 +90,10 @@ class PatternScope(Scope):
         if system.broken and system.broken not in pattern.broken:
             problem = unknown_name_text("broken variant", system.broken, tuple(pattern.broken))
             self.diagnostics.add(("system", "broken"), problem)
+
+        if self.experiment.cpu and not self.diagnostics.has_error_at("system") and self.servers():
+            problem = "needs a simulation, but a real database or broker cannot be simulated."
+            self.diagnostics.add(("cpu",), problem, at_key=True)
 
         kind = self.experiment.workload.kind
         if kind in self.catalogue.workloads and kind not in pattern.workloads and not is_user_file(kind):

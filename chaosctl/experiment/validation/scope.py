@@ -50,6 +50,7 @@ SUBJECT_KEYS: dict[tuple[str, ...], str] = {
     ("system", "skip"): "needs `compose`.",
     ("system", "allow"): "needs `compose`, or a service with `start`.",
     ("system", "scenario_network"): "needs `compose`.",
+    ("cpu",): "only simulated patterns have this table. Your own nodes use real processors.",
     ("stepwise",): "needs [system.service].",
     ("expect", "promise"): "needs [system.service].",
 }

@@ -219,7 +219,7 @@ class _Tracker:
 
     def _emitted(self, row: EventRow) -> Emitted | None:
         is_repeat = row.id in self._event_ids  # A node sends its durable events again after a restart.
-        if is_repeat or (row.role, row.event) == (RUNNER, "synced"):
+        if is_repeat or (row.role == RUNNER and row.event in ("synced", "cpu_used")):
             return None
         if row.id:
             self._event_ids.add(row.id)

@@ -78,6 +78,8 @@ class SimulatedHost:
         self.has_exited = False
         self.is_paused = False
         self.deferred_timers: list[Scheduled] = []  # Timers that expired during the current pause.
+        self.queue_timer: Callable[[Callable[[], None]], None] | None = None
+        """If the node has a processor: takes the action of an expired timer, and calls it when its turn has come."""
         self.inbox: deque[bytes] = deque()
         self.stderr_start = len(machine.stderr)  # Earlier entries belong to earlier incarnations.
         self._machine = machine
@@ -141,7 +143,7 @@ class SimulatedHost:
     async def sleep_until(self, time_ns: int) -> None:
         """Sleep until `time_ns`, or until the end of a pause that includes it."""
         self.raise_if_exited()
-        wakeup = _PausableWakeup(self)
+        wakeup = _PausableWakeup(self, has_waited=time_ns > self.clock.now_ns)
         self.clock.schedule(time_ns, wakeup)
         await wait_task_rescheduled(wakeup.abort)
 
@@ -284,23 +286,35 @@ class _PausableTimeout(Scheduled):
     def run(self) -> None:
         if self._host.is_paused:
             self._host.deferred_timers.append(self)
+        elif self._host.queue_timer:
+            self._host.queue_timer(self._scope.cancel)
         else:
             self._scope.cancel()
 
 
 class _PausableWakeup(Wakeup):
-    """A wakeup that is deferred while the node is paused."""
+    """A wakeup that is deferred while the node is paused or busy.
 
-    __slots__ = ("_host",)
+    A task that has not waited, as for a sync that takes no time, keeps its turn on the node's processor.
+    """
 
-    def __init__(self, host: SimulatedHost) -> None:
+    __slots__ = ("_has_waited", "_host")
+
+    def __init__(self, host: SimulatedHost, *, has_waited: bool) -> None:
         super().__init__()
         self._host = host
+        self._has_waited = has_waited
 
     def run(self) -> None:
         if self._host.is_paused:
             self._host.deferred_timers.append(self)
+        elif self._host.queue_timer and self._has_waited:
+            self._host.queue_timer(self._wake)
         else:
+            super().run()
+
+    def _wake(self) -> None:
+        if not self.is_cancelled:
             super().run()
 
 

@@ -89,6 +89,8 @@ class Simulation:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
         self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore  # Simulated lines are always whole.
+        self.queue_timer: Callable[[str, Callable[[], None]], None] | None = None
+        """Set if nodes have processors. Takes a node and the action of its expired timer, which must wait its turn."""
         self.call_at = clock.call_at
         self.sleep_until = clock.sleep_until
         self._seed = seed
@@ -115,6 +117,8 @@ class Simulation:
             partial(self._queue_line, launch.node),
             partial(self._queue_exit, launch.node, launch.incarnation),
         )
+        if self.queue_timer:
+            host.queue_timer = partial(self.queue_timer, launch.node)
         self._hosts[launch.node] = host
 
         # The node's tasks inherit this context, from which the guard knows whose code is running.

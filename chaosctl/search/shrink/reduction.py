@@ -29,6 +29,8 @@ KEYS_TO_RESET: tuple[KeyPath, ...] = (
     ("network", "loss"),
     ("network", "duplicate"),
     ("disk", "sync"),
+    ("cpu",),
+    ("workload", "arrivals"),
 )
 """The keys to try with their default value."""
 

@@ -16,6 +16,7 @@ from sys import intern
 
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, at_time, count_text
 from chaosctl.analysis.history.downtimes import downtimes_of
+from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME
@@ -143,7 +144,7 @@ def _ignored_by_worst_node(
 
 
 def _node_fault_spans(recording: Recording, allowed_ns: int) -> defaultdict[str, list[Span]]:
-    """Return when each node was down, or the target of one of NODE_FAULTS.
+    """Return when each node was down, overloaded, or the target of one of NODE_FAULTS.
 
     A node may wait for its peers while faults go on. If it crashes before they pause for `allowed_ns`, the run cannot
     show whether it would have answered.
@@ -164,6 +165,8 @@ def _node_fault_spans(recording: Recording, allowed_ns: int) -> defaultdict[str,
             end_ns = END_OF_TIME if fault.row.kind == "stall" else fault.end_ns
             for node in fault.row.targets:
                 spans[node].append((fault.start_ns, end_ns))
+    for overload in overloads_of(recording):  # An answer may have waited in the outbox, or found it full.
+        spans[overload.node].append((overload.start_ns, overload.end_ns))
     for node, downtimes in downtimes_of(recording).items():
         spans[node] += [(disturbed_since_ns(down.died_ns), down.ready_ns) for down in downtimes if down.is_death]
     return spans

@@ -18,6 +18,7 @@ from statistics import median
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, UnservedOperation
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import (
@@ -27,7 +28,7 @@ from chaosctl.analysis.verdict.advice import (
     load_key,
     timeout_advice,
 )
-from chaosctl.analysis.verdict.liveness import as_suspected
+from chaosctl.analysis.verdict.liveness import as_suspected, why_no_spare_capacity
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue, untested
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -55,7 +56,8 @@ def find_outage(recording: Recording) -> CheckResult | None:
         for operation in unserved[:MAX_SHOWN_OPERATIONS]
     ]
 
-    if advice := _tight_timeout_advice(recording) or _overload_advice(recording):
+    no_capacity = why_no_spare_capacity(recording, outage.until_ns)
+    if advice := no_capacity or _tight_timeout_advice(recording) or _overload_advice(recording):
         return untested(f"{why} {advice}", *evidence)
     if not worst.is_required:
         return untested(f"{why} {_longer_wait_advice(outage)}", *evidence)
@@ -88,7 +90,7 @@ def _tight_timeout_advice(recording: Recording) -> str | None:
     latencies_ms = [
         (call.last.time - call.invoked.time) / NS_PER_MS for call in calls_of(recording) if call.outcome == "ok"
     ]
-    if not latencies_ms:
+    if not latencies_ms or overloads_of(recording):  # Then answers waited in a queue, which is empty by now.
         return None
     usual_ms = median(latencies_ms)
     timeout_ms = recording.info.timeout * 1000

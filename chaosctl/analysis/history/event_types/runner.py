@@ -87,6 +87,23 @@ class Synced(RunnerEvent):
     duration_ns: int | None = None
 
 
+class CpuUsed(RunnerEvent):
+    """What the processor of a simulated node did in the `length_ns` before this event."""
+
+    length_ns: int
+    busy_ns: int
+    queue: int
+    """The most messages that were in its inbox at once."""
+    wait_ns: int
+    """The longest time that a message or a timer had waited for its turn, without pauses of the node."""
+    dropped: int
+    """Messages that found the queue full while the node was running."""
+
+    @property
+    def span(self) -> tuple[int, int]:
+        return self.time - self.length_ns, self.time
+
+
 class PointReached(RunnerEvent):
     """For the nth time, a node passed a point at which a fault is waiting."""
 

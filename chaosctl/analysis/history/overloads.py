@@ -1,0 +1,154 @@
+"""When a simulated node had more work than its processor could do, from the samples of `[cpu]`.
+
+A node is *saturated* while it is busy all the time, or its queue overflows. That alone does no harm: clients without a
+rate keep a node saturated, and still get every answer in time. The node is *overloaded* if its queue costs something:
+it overflows, a message waits in it for a whole client timeout, or operations go unserved.
+
+    saturated            [--------------------------)
+    unserved operations        x--  x--  x--
+    overloaded                 [------------)
+
+A fault makes operations fail too. So one that met a fault counts only if the queue was long enough to explain it.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import Call, workload_calls
+from chaosctl.analysis.history.event_types.runner import CpuUsed
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.spans import Span, merge_spans, overlapping_spans
+from chaosctl.analysis.history.transactions import without_lock_conflicts
+from chaosctl.support.units import to_ns
+
+SATURATED_SHARE = 0.95
+"""A node that is busy for this share of a sample is saturated in it."""
+
+LONG_WAIT_SHARE = 0.5
+"""A wait of this share of the client timeout can explain a failure. Many operations pass a queue twice."""
+
+
+class Overload(NamedTuple):
+    """A time in which one node was overloaded."""
+
+    node: str
+    start_ns: int
+    end_ns: int
+    busy_share: float
+    queue: int
+    """The most messages that were in its inbox at once."""
+    wait_ns: int
+    """The longest time that a message waited."""
+    dropped: int
+    """Messages that found its queue full."""
+    unserved: int
+    """Operations that were under way meanwhile, and got no answer in time."""
+    is_lasting: bool
+    """Whether it still cost operations within the last client timeout of the load, so that no recovery was seen."""
+
+
+@cached_per_recording
+def overloads_of(recording: Recording) -> list[Overload]:
+    """Return the overloads of all nodes, the worst first: a lasting one, and then the one with the longest wait."""
+    overloads = filter(None, (_overload_in(samples, recording) for samples in _saturations(recording)))
+    return sorted(overloads, key=lambda overload: (overload.is_lasting, overload.wait_ns), reverse=True)
+
+
+def saturated_spans(recording: Recording) -> list[Span]:
+    """Return the times in which some node was saturated, in order."""
+    return merge_spans(sample.span for sample in events_of(recording, CpuUsed) if _is_saturated(sample))
+
+
+def _is_saturated(sample: CpuUsed) -> bool:
+    return sample.busy_ns >= SATURATED_SHARE * sample.length_ns or sample.dropped > 0
+
+
+def _saturations(recording: Recording) -> Iterator[list[CpuUsed]]:
+    """Yield the samples of each time in which a node was saturated.
+
+    A break of less than a client timeout does not end it. An overloaded leader, for example, may rest during elections.
+    """
+    samples_by_node: defaultdict[str, list[CpuUsed]] = defaultdict(list)
+    for sample in events_of(recording, CpuUsed):
+        samples_by_node[sample.node].append(sample)
+
+    timeout_ns = to_ns(recording.info.timeout)
+    for samples in samples_by_node.values():
+        saturation: list[CpuUsed] = []
+        rest: list[CpuUsed] = []  # The samples since the last saturated one.
+        for sample in samples:
+            if _is_saturated(sample):
+                saturation += [*rest, sample]
+                rest = []
+            elif saturation and sample.time - saturation[-1].time < timeout_ns:
+                rest.append(sample)
+            elif saturation:
+                yield saturation
+                saturation, rest = [], []
+        if saturation:
+            yield saturation
+
+
+def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overload | None:
+    """Return the part of a saturation from its first cost to its last, or None if it cost nothing."""
+    timeout_ns = to_ns(recording.info.timeout)
+    saturated = list(filter(_is_saturated, saturation))
+    unserved = _unserved_calls(saturated, recording)
+    costs = [(call.due_ns, call.ended_ns + 1) for call in unserved]
+    costs += [sample.span for sample in saturated if sample.dropped or sample.wait_ns >= timeout_ns]
+    if not costs:
+        return None
+
+    first_ns = min(start_ns for start_ns, _ in costs)
+    last_ns = max(end_ns for _, end_ns in costs)
+    samples = [sample for sample in saturation if first_ns < sample.time and sample.span[0] < last_ns]
+    last_due_ns = max((call.due_ns for call in _load(recording)), default=0)
+    return Overload(
+        node=samples[0].node,
+        start_ns=max(0, samples[0].span[0]),
+        end_ns=samples[-1].time,
+        busy_share=sum(sample.busy_ns for sample in samples) / sum(sample.length_ns for sample in samples),
+        queue=max(sample.queue for sample in samples),
+        wait_ns=max(sample.wait_ns for sample in samples),
+        dropped=sum(sample.dropped for sample in samples),
+        unserved=len(unserved),
+        is_lasting=any(call.deadline_ns >= last_due_ns for call in unserved),
+    )
+
+
+def _unserved_calls(saturated: Sequence[CpuUsed], recording: Recording) -> list[Call]:
+    """Return the operations whose failure these samples of one node can explain."""
+    long_wait_ns = LONG_WAIT_SHARE * to_ns(recording.info.timeout)
+    busy_spans = merge_spans(sample.span for sample in saturated)
+    queued_spans = merge_spans(each.span for each in saturated if each.dropped or each.wait_ns >= long_wait_ns)
+    calls = []
+    for call, has_other_cause in _failures(recording):
+        if overlapping_spans(queued_spans if has_other_cause else busy_spans, (call.due_ns, call.ended_ns + 1)):
+            calls.append(call)
+    return calls
+
+
+@cached_per_recording
+def _failures(recording: Recording) -> list[tuple[Call, bool]]:
+    """Return each unserved operation, and whether a fault, a lossy network or the system's start can explain it."""
+    info = recording.info
+    recovery_ns = to_ns(info.recovery)
+    calls = without_lock_conflicts(recording, _load(recording))
+    fault_spans = [(start_ns, end_ns + recovery_ns) for start_ns, end_ns in Phases.of(recording).fault_spans]
+    disturbed = merge_spans([(0, recovery_ns), *fault_spans])
+    return [
+        (call, info.is_lossy or bool(overlapping_spans(disturbed, (call.due_ns, call.ended_ns + 1))))
+        for call in calls
+        if not call.is_in_time
+    ]
+
+
+@cached_per_recording
+def _load(recording: Recording) -> list[Call]:
+    """Return the operations of the load. Those that test the recovery after it meet a system that has had a rest."""
+    info = recording.info
+    load_stop_ns = info.load_end_ns + to_ns(info.grace)
+    return [call for call in workload_calls(recording) if call.due_ns <= load_stop_ns]

@@ -1,0 +1,88 @@
+"""How much of their capacity the nodes used, in a simulation with `[cpu]`.
+
+The value without a node is that of the worst node, because the bottleneck limits the system. The processors are sampled
+every 100 ms, and a sample counts for the phase in which its middle lies.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import ClassVar
+
+from chaosctl.analysis.history.event_types.runner import CpuUsed
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.overloads import overloads_of
+from chaosctl.analysis.history.phases import PhaseName
+from chaosctl.analysis.history.spans import merge_spans, total_length_ns
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
+from chaosctl.analysis.metrics.needs import CPU
+from chaosctl.support.units import NS_PER_S
+
+
+class BusyShare:
+    """Share of the time in which the busiest node was receiving or sending messages: its utilization."""
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "node")
+    needs = (CPU,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        def busy_share(samples: Sequence[CpuUsed]) -> float:
+            return sum(sample.busy_ns for sample in samples) / sum(sample.length_ns for sample in samples)
+
+        return _by_phase_and_node(observed, busy_share)
+
+
+class QueueLength:
+    """Most messages that one node had received and not yet handled. `cpu.queue` limits it."""
+
+    unit: ClassVar[str] = "messages"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "node")
+    needs = (CPU,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        return _by_phase_and_node(observed, lambda samples: max(sample.queue for sample in samples))
+
+
+class OverloadTime:
+    """Time in which some node was overloaded, including the grace period.
+
+    A node is overloaded while it is busy all the time and operations go unserved, or while its queue overflows or holds
+    a message for a whole client timeout. If the system had not recovered when the load ended, this is a lower bound.
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs = (CPU,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        samples = events_of(observed.recording, CpuUsed)
+        if not samples:
+            return []
+        overloads = overloads_of(observed.recording)
+        spans = merge_spans((overload.start_ns, overload.end_ns) for overload in overloads)
+        value = MeasuredValue(total_length_ns(spans) / NS_PER_S, samples=len(samples))
+        if any(overload.is_lasting for overload in overloads):
+            value.mark_as_lower_bound()
+        return [value]
+
+
+def _by_phase_and_node(observed: Observed, summarize: Callable[[Sequence[CpuUsed]], float]) -> list[MeasuredValue]:
+    """Return a value for each phase and node, and for each phase the highest of any node."""
+    groups: defaultdict[PhaseName, defaultdict[str, list[CpuUsed]]] = defaultdict(lambda: defaultdict(list))
+    for sample in events_of(observed.recording, CpuUsed):
+        for phase in observed.phases_at(sample.time - sample.length_ns // 2):
+            groups[phase][sample.node].append(sample)
+
+    values = []
+    for phase, samples_by_node in groups.items():
+        of_nodes = [
+            MeasuredValue(summarize(samples), samples=len(samples), phase=phase, node=node)
+            for node, samples in samples_by_node.items()
+        ]
+        worst = max(of_nodes, key=lambda value: value.value or 0)
+        values += [MeasuredValue(worst.value, samples=worst.samples, phase=phase), *of_nodes]
+    return values

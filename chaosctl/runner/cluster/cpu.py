@@ -1,0 +1,217 @@
+"""The processors of simulated nodes (`[cpu]`): each message that a node receives or sends takes the same time.
+
+A node works on one message at a time, as an event loop does, and sends what it has written before it reads on:
+
+    network, timers --> inbox --> receive --> the node's handler --> outbox --> send --> network
+
+So with `message = "5ms"`, a request and its answer take 10 ms, and a node serves 100 requests per second. That is the
+model of A. Ailijiang, A. Charapko, M. Demirbas, "Dissecting the Performance of Strongly-Consistent Replication
+Protocols" (2019), section 3. Events and messages between the roles of one node cost nothing. So does a timer, but it
+waits its turn in the inbox, so a busy node sends its heartbeats late. That also bounds the outbox: while the node has
+something to send, neither a message nor a timer gives it more.
+
+The message log has a message as sent when it leaves the outbox, and as delivered when the handler gets it. A pause
+freezes the processor. A crash empties both queues, so a message that was still in the outbox was never sent.
+"""
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple, cast
+
+from chaosctl.analysis.history.event_types.runner import CpuUsed
+from chaosctl.experiment.model import CpuTable
+from chaosctl.faults.network.link import MessageInTransit
+from chaosctl.faults.network.network import Delivery, Network
+from chaosctl.runner.cluster.maelstrom_services import Service
+from chaosctl.runner.cluster.members import INIT_CLIENT, Members
+from chaosctl.runner.cluster.router import Envelope, Header, Router
+from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.runtimes.runtime import Runtime, Timer
+from chaosctl.support.units import NS_PER_MS, to_ns
+
+if TYPE_CHECKING:
+    from chaosctl.runner.runtimes.simulation import Simulation
+
+SAMPLE_INTERVAL_NS = 100 * NS_PER_MS
+"""How often the use of each processor is recorded."""
+
+
+class CpuRouter(Router):
+    """A router that passes each message through the processors of its sender and of its receiver."""
+
+    def __init__(
+        self,
+        table: CpuTable,
+        runtime: Runtime,
+        network: Network,
+        members: Members,
+        journal: Journal,
+        maelstrom_services: Mapping[str, Service],
+    ) -> None:
+        super().__init__(runtime, network, members, journal, maelstrom_services)
+        self._cpus = {node: Cpu(node, table, journal) for node in members.names}
+        cast("Simulation", runtime).queue_timer = lambda node, fire: self._cpus[node].queue_timer(fire)
+        members.on_pause = lambda node: self._cpus[node].pause()
+        members.on_resume = lambda node: self._cpus[node].resume()
+        members.on_exit = lambda node: self._cpus[node].crash()
+
+    def _route_by_destination(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
+        send = partial(super()._route_by_destination, node, envelope, header, line)
+        if envelope.dest in (node, INIT_CLIENT):
+            send()
+        else:
+            self._cpus[node].send(send)
+
+    def _receive(self, message: MessageInTransit, line: bytes, delivery: Delivery, now_ns: int) -> None:
+        receive = partial(super()._receive, message, line, delivery)
+        node = message.dest
+        if node == message.source or node not in self._cpus or not self._members.is_listening(node):
+            receive(now_ns)
+            return
+        drop = partial(self._log_dropped, message, faults=list(delivery.faults))
+        self._cpus[node].receive(lambda: receive(self.runtime.now_ns()), drop)
+
+
+class _Job(NamedTuple):
+    """A message or a timer that waits for the processor."""
+
+    since_ns: int
+    cost_ns: int
+    finish: Callable[[], None]
+    drop: Callable[[str], None] | None = None
+    """Only a received message has this. It logs the reason why the message was lost."""
+
+
+class Cpu:
+    """The processor of one node. Its own times stand still during a pause, which is neither work nor a wait for it."""
+
+    def __init__(self, node: str, table: CpuTable, journal: Journal) -> None:
+        self._node = node
+        self._cost_ns = to_ns(table.message)
+        self._queue_limit = table.queue
+        self._journal = journal
+        self._runtime = journal.runtime
+
+        self._inbox: deque[_Job] = deque()
+        self._queue_length = 0  # The messages in the inbox, without the timers.
+        self._outbox: deque[_Job] = deque()
+        self._current: deque[_Job] | None = None  # The inbox or the outbox, if its first job is under way.
+        self._started_ns = 0
+        self._timer: Timer | None = None
+        self._paused_at_ns: int | None = None
+        self._paused_total_ns = 0
+
+        self._counted_until_ns = 0
+        self._begin_sample()
+
+    # Work.
+
+    def receive(self, deliver: Callable[[], None], drop: Callable[[str], None]) -> None:
+        """Call `deliver` once the node has read a message, or else `drop` with the reason for the message log."""
+        if self._queue_length >= self._queue_limit:
+            if self._paused_at_ns is None:  # Otherwise the pause has lost it, and not a lack of capacity.
+                self._dropped += 1
+            drop("inbox-full")
+            return
+        self._inbox.append(_Job(self._now_ns(), self._cost_ns, deliver, drop))
+        self._queue_length += 1
+        self._longest_queue = max(self._longest_queue, self._queue_length)
+        self._start_next()
+
+    def queue_timer(self, fire: Callable[[], None]) -> None:
+        """Call `fire` once the node has done the work that came before."""
+        self._inbox.append(_Job(self._now_ns(), 0, fire))
+        self._start_next()
+
+    def send(self, transmit: Callable[[], None]) -> None:
+        """Call `transmit` once the node has sent a message, unless it crashes before."""
+        self._outbox.append(_Job(self._now_ns(), self._cost_ns, transmit))
+        if self._current is self._inbox and self._started_ns == self._now_ns():
+            self._stop()  # A handler runs just after we have turned to the next job. What it sends still comes first.
+        self._start_next()
+
+    def _start_next(self) -> None:
+        if self._current is None and (self._outbox or self._inbox):
+            self._count_busy_time()
+            self._current = self._outbox or self._inbox
+            self._started_ns = self._now_ns()
+            self._set_timer()
+
+    def _set_timer(self) -> None:
+        if self._current and self._paused_at_ns is None:
+            remaining_ns = self._started_ns + self._current[0].cost_ns - self._now_ns()
+            self._timer = self._runtime.call_at(self._runtime.now_ns() + remaining_ns, self._finish)
+
+    def _finish(self) -> None:
+        assert self._current, "whatever stops a job cancels its timer"
+        job = self._current.popleft()
+        if job.drop:
+            self._queue_length -= 1
+        self._longest_wait_ns = max(self._longest_wait_ns, self._started_ns - job.since_ns)
+        self._stop()
+        self._start_next()
+        job.finish()  # Last, because a message may trigger a fault that pauses this node.
+
+    def _stop(self) -> None:
+        self._count_busy_time()
+        self._current = None
+        if self._timer is not None:
+            self._timer.cancel()
+
+    # Faults.
+
+    def pause(self) -> None:
+        self._paused_at_ns = self._runtime.now_ns()
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def resume(self) -> None:
+        if self._paused_at_ns is not None:
+            self._paused_total_ns += self._runtime.now_ns() - self._paused_at_ns
+            self._paused_at_ns = None
+            self._set_timer()
+
+    def crash(self) -> None:
+        """Forget all work, and a pause, so that the next incarnation starts idle."""
+        self._stop()
+        self.resume()
+        for job in self._inbox:
+            if job.drop:
+                job.drop("dest-dead")
+        self._inbox.clear()
+        self._outbox.clear()
+        self._queue_length = 0
+
+    def _now_ns(self) -> int:
+        """Return the time without all pauses."""
+        until_ns = self._runtime.now_ns() if self._paused_at_ns is None else self._paused_at_ns
+        return until_ns - self._paused_total_ns
+
+    # Recording.
+
+    def _begin_sample(self) -> None:
+        self._busy_ns = 0
+        self._longest_queue = self._queue_length
+        self._longest_wait_ns = 0
+        self._dropped = 0
+        self._runtime.call_at(self._runtime.now_ns() + SAMPLE_INTERVAL_NS, self._record_sample)
+
+    def _record_sample(self) -> None:
+        self._count_busy_time()
+        self._journal.event(
+            CpuUsed,
+            node=self._node,
+            length_ns=SAMPLE_INTERVAL_NS,
+            busy_ns=self._busy_ns,
+            queue=self._longest_queue,
+            wait_ns=self._longest_wait_ns,
+            dropped=self._dropped,
+        )
+        self._begin_sample()
+
+    def _count_busy_time(self) -> None:
+        now_ns = self._now_ns()
+        if self._current is not None:
+            self._busy_ns += now_ns - self._counted_until_ns
+        self._counted_until_ns = now_ns
