@@ -72,7 +72,7 @@ def compare(
     ] = None,
     metrics: Annotated[
         list[str] | None,
-        typer.Option("--metric", metavar="NAME", help="Show this metric first, in each phase and on each side."),
+        typer.Option("--metric", metavar="NAME", help="Show this metric first, for each phase, side and region."),
     ] = None,
     dask: Dask = None,
     overrides: Overrides = None,

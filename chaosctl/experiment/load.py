@@ -35,6 +35,7 @@ from chaosctl.experiment.validation.effects import check_application
 from chaosctl.experiment.validation.faults import check_faults, check_when
 from chaosctl.experiment.validation.files import read_templates
 from chaosctl.experiment.validation.options import check_options, duration_options
+from chaosctl.experiment.validation.regions import check_regions
 from chaosctl.experiment.validation.scope import Scope, Selection, UnknownScope
 from chaosctl.experiment.validation.tables import (
     check_expect,
@@ -146,6 +147,7 @@ def _check_semantics(scope: Scope) -> None:
     check_system(scope)
     check_workload(scope)
     scope.check_subject()
+    check_regions(scope)
     check_network(scope)
     check_application(scope)
     check_faults(scope)

@@ -27,7 +27,7 @@ import msgspec
 from chaosctl.experiment.latency import MIN_LATENCY_S
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment, is_client
 from chaosctl.experiment.placement import place
-from chaosctl.experiment.topology import RoundTrip, Topology
+from chaosctl.experiment.topology import End, RoundTrip, Topology
 from chaosctl.experiment.validation.options import duration_options
 from chaosctl.experiment.values import duration_text
 from chaosctl.node.pattern import Interval, Pattern, Pause, Timeout
@@ -80,8 +80,9 @@ class Timeouts:
         self._experiment = experiment
         placement = place(experiment.system, pattern)
         topology = Topology(experiment.network, placement.nodes_by_role)
-        node_pairs = list(combinations(experiment.system.node_names(), 2))
-        client_pairs = product(_distinct_clients(experiment), placement.serving_nodes)
+        node_pairs = list(combinations(map(topology.end, experiment.system.node_names()), 2))
+        clients = _distinct_clients(experiment, topology, placement.serving_nodes)
+        client_pairs = product(clients, map(topology.end, placement.serving_nodes))
         between_nodes = topology.round_trips(node_pairs)
         to_clients = topology.round_trips(client_pairs)
         self.shortest_latency_s = min(round_trip.seconds for round_trip in (*between_nodes, *to_clients)) / 2
@@ -240,10 +241,12 @@ def _factor(round_trip: RoundTrip, local_s: float = MAX_LOCAL_ROUND_TRIP_S) -> i
     return ceil(round(ratio, 6))  # Floating-point error must not lift a whole ratio to the next number.
 
 
-def _distinct_clients(experiment: Experiment) -> list[str]:
-    """Return the clients that link rules name, and "clients" for all others."""
-    names = {name for rule in experiment.network.links for name in (*rule.sources, *rule.dests)}
-    return ["clients", *sorted(filter(is_client, names))]
+def _distinct_clients(experiment: Experiment, topology: Topology, serving_nodes: tuple[str, ...]) -> list[End]:
+    """Return a client for each way in which their links may differ: by region, and by a name in a link rule."""
+    names_in_rules = {name for rule in experiment.network.links for name in (*rule.sources, *rule.dests)}
+    names = ["clients", *sorted(filter(is_client, names_in_rules))]
+    homes = topology.client_homes(serving_nodes, experiment.workload.regions)
+    return list(dict.fromkeys(topology.end(name, home) for name in names for home in homes))
 
 
 def _read_options(pattern: Pattern, given: dict[str, Any], factor: int) -> dict[str, _Setting]:

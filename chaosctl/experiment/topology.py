@@ -1,17 +1,31 @@
-"""Which rules of `[network]` apply to a link, and how long its messages therefore take.
+"""Where nodes and clients are, which rules of `[network]` apply to a link, and how long its messages therefore take.
 
 A link leads in one direction, from one node or client to another. Both the network of a run (faults/network/link.py)
 and the default timeouts (timeouts.py) ask this module, so the timeouts follow the links that the messages really take.
+
+Regions are no second mechanism. `round_trips = { us.eu = "80ms" }` becomes two link rules, before those of the file:
+
+    { from = "us", to = "eu", latency = "40ms" }
+    { from = "eu", to = "us", latency = "40ms" }
+
+A client is where its *home* is. That is a serving node, or else the name of a region that has no serving node.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from math import lcm
 from typing import NamedTuple
 
 from chaosctl.experiment.latency import typical_s
-from chaosctl.experiment.model import LinkRule, NetworkTable, is_client
+from chaosctl.experiment.model import MAX_NODES, Constant, LinkRule, NetworkTable, means_clients
 
-End = frozenset[str]
-"""One sender or receiver, as all the names by which a rule can mean it, such as "n1" and "acceptor"."""
+
+class End(NamedTuple):
+    """The sender or the receiver of a link."""
+
+    label: str
+    """What a sentence calls it, such as "n1 (us)"."""
+    names: frozenset[str]
+    """All names by which a rule can mean it, such as "n1", "acceptor" and "us"."""
 
 
 class RoundTrip(NamedTuple):
@@ -28,13 +42,48 @@ class Topology:
     def __init__(self, network: NetworkTable, nodes_by_role: Mapping[str, Sequence[str]]) -> None:
         self._network = network
         self._nodes_by_role = nodes_by_role
-        self._rules = network.links
+        self._rules = [*_rules_between_regions(network), *network.links]
+        self.regions = {region: tuple(nodes) for region, nodes in network.regions.items()}
+        """The nodes of each region."""
+        self._region_by_home = {home: region for region, nodes in self.regions.items() for home in (region, *nodes)}
 
-    def end(self, name: str) -> End:
-        """Return a node or a client as the end of a link."""
-        if is_client(name):
-            return frozenset([name, "clients"])
-        return frozenset([name, *(role for role, nodes in self._nodes_by_role.items() if name in nodes)])
+    # Regions.
+
+    def region_of(self, home: str) -> str:
+        """Return the region of a node or of a client's home; "" without regions. Anything else is in the first one."""
+        return self._region_by_home.get(home) or next(iter(self.regions), "")
+
+    def client_homes(self, serving_nodes: Sequence[str], client_regions: Sequence[str]) -> tuple[str, ...]:
+        """Return the homes over which clients are spread in turn. A home appears as often as its share requires.
+
+        If us has n1 and n2, and eu has no node, these two regions give n1, eu, n2, eu.
+        """
+        if not client_regions:
+            return tuple(serving_nodes)
+        homes_by_region = []
+        for region in client_regions:
+            own_nodes = [node for node in serving_nodes if self.region_of(node) == region]
+            homes_by_region.append(own_nodes or [region])
+        turn_count = min(lcm(*map(len, homes_by_region)), MAX_NODES)  # Beyond that, only the regions are exactly equal.
+        return tuple(homes[turn % len(homes)] for turn in range(turn_count) for homes in homes_by_region)
+
+    def nearest_first(self, home: str, nodes: Sequence[str]) -> tuple[str, ...]:
+        """Sort nodes by their round trip from the clients of a home. Without regions, all are equally near."""
+        if not self.regions:
+            return tuple(nodes)
+        client = self.end("clients", home)
+        return tuple(sorted(nodes, key=lambda node: self._round_trip_s(client, self.end(node), [None])))
+
+    # Links.
+
+    def end(self, name: str, home: str | None = None) -> End:
+        """Return a node, or a client with its home, as the end of a link. "clients" is one that no rule names."""
+        region = self.region_of(home or name)
+        if means_clients(name):
+            groups = ["clients"]
+        else:
+            groups = [role for role, nodes in self._nodes_by_role.items() if name in nodes]
+        return End(f"{name} ({region})" if region else name, frozenset([name, region, *groups]))
 
     def rules_for(self, source: End, dest: End, message_type: str | None = None) -> list[LinkRule]:
         """Return the rules that apply to a message, in order. Without a type, return those that apply to all types."""
@@ -44,13 +93,8 @@ class Topology:
             if rule.message in (None, message_type) and _selects(rule.sources, source) and _selects(rule.dests, dest)
         ]
 
-    def latency_s(self, source: End, dest: End, message_type: str | None = None) -> float:
-        """Return the mean time that a message takes. The last rule that sets a latency counts."""
-        latencies = [rule.latency for rule in self.rules_for(source, dest, message_type) if rule.latency]
-        return typical_s(latencies[-1] if latencies else self._network.latency)
-
-    def round_trips(self, pairs: Iterable[tuple[str, str]], *, by_type: bool = False) -> list[RoundTrip]:
-        """Return the round trip between each pair of nodes or clients, or that of `network.latency` if none differs.
+    def round_trips(self, pairs: Iterable[tuple[End, End]], *, by_type: bool = False) -> list[RoundTrip]:
+        """Return the round trip between each pair of ends, or only that of `network.latency` if none can differ.
 
         Rules for single types of messages count only with `by_type`. Each direction then takes its slowest type.
         """
@@ -61,14 +105,29 @@ class Topology:
         types = {None, *(rule.message for rule in timed_rules if by_type)}
 
         round_trips = []
-        for first, second in pairs:
-            one, other = self.end(first), self.end(second)
-            there_s = max(self.latency_s(one, other, each) for each in types)
-            back_s = max(self.latency_s(other, one, each) for each in types)
-            round_trip = RoundTrip(there_s + back_s, f"between {first} and {second}")
+        for one, other in pairs:
+            round_trip = RoundTrip(self._round_trip_s(one, other, types), f"between {one.label} and {other.label}")
             round_trips.append(usual if round_trip.seconds == usual.seconds else round_trip)
         return round_trips or [usual]
 
+    def _round_trip_s(self, one: End, other: End, types: Iterable[str | None]) -> float:
+        there_s = max(self._latency_s(one, other, message_type) for message_type in types)
+        back_s = max(self._latency_s(other, one, message_type) for message_type in types)
+        return there_s + back_s
+
+    def _latency_s(self, source: End, dest: End, message_type: str | None) -> float:
+        """Return the mean time that a message takes. The last rule that sets a latency counts."""
+        latencies = [rule.latency for rule in self.rules_for(source, dest, message_type) if rule.latency]
+        return typical_s(latencies[-1] if latencies else self._network.latency)
+
+
+def _rules_between_regions(network: NetworkTable) -> Iterator[LinkRule]:
+    for region, seconds_by_region in network.round_trips.items():
+        for other, seconds in seconds_by_region.items():
+            one_way = Constant.model_construct(mean=seconds / 2)
+            yield LinkRule.model_construct(source=region, dest=other, latency=one_way)
+            yield LinkRule.model_construct(source=other, dest=region, latency=one_way)
+
 
 def _selects(names: list[str], end: End) -> bool:
-    return not names or not end.isdisjoint(names)
+    return not names or not end.names.isdisjoint(names)

@@ -25,12 +25,18 @@ class Control(Protocol):
     """Databases and brokers that the nodes use, such as "n1-db"."""
     placement: dict[str, tuple[str, ...]]
     """The nodes that host each role."""
+    regions: dict[str, tuple[str, ...]]
+    """The nodes of each region."""
     has_labels: bool
     """Whether chaosctl parses the TCP traffic of a user's services into messages with labels, such as "COMMIT"."""
     random: Random
     """The generator for all random choices of faults."""
 
     # Time, and the state of the nodes.
+
+    @property
+    def client_regions(self) -> tuple[str, ...]:
+        """The regions that have clients, but no serving node. Each is the `home` of its clients."""
 
     def now_ns(self) -> int:
         """Return the run time since the workload started."""
@@ -95,5 +101,6 @@ class Control(Protocol):
     def home(self, name: str) -> str | None:
         """Return the node that decides on which side of a partition `name` is.
 
-        For a node, that is the node itself. For a client, it is the node that it talks to. Other names have none.
+        For a node, that is the node itself. For a client, it is the node beside which it is, or one of
+        `client_regions`. Other names have none.
         """

@@ -28,6 +28,7 @@ from chaosctl.faults.targets import (
     is_leader_missing,
     is_single_name,
     name_matcher,
+    named_regions,
     resolve_both_ends,
     resolve_ends,
     resolve_target,
@@ -54,7 +55,7 @@ class LinkFault(Fault):
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
     source: TargetField | None = Field(None, alias="from")
-    """Sender or senders: nodes, `clients`, or one client, such as `c1`."""
+    """Sender or senders: nodes, a region with its clients, `clients`, or one client, such as `c1`."""
     dest: TargetField | None = Field(None, alias="to")
     """Receiver or receivers, like `from`. If either end is drawn, as `random` is, the two are different nodes."""
     message: str | None = None
@@ -165,8 +166,11 @@ class LinkFault(Fault):
 
     def _aim_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         occurrence.targets = resolve_target(target, control)
-        nodes = frozenset(occurrence.targets)
-        return (lambda source, dest: source in nodes or dest in nodes) if nodes else None
+        regions = named_regions(target, control)
+        if regions:
+            occurrence.details["regions"] = regions
+        ends = frozenset(occurrence.targets + regions)
+        return (lambda source, dest: is_among(source, ends, control) or is_among(dest, ends, control)) if ends else None
 
     def _aim_by_from_and_to(self, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         """Select by `from` and `to`. A key that is left out matches every sender or receiver."""
@@ -180,12 +184,13 @@ class LinkFault(Fault):
             dests = resolve_ends(self.dest, control)
         occurrence.targets = sort_nodes({*(sources or ()), *(dests or ())}, control)
         if sources is not None:
-            occurrence.details["from"] = sorted(sources)
+            occurrence.details["from"] = _names_of(sources, control)
         if dests is not None:
-            occurrence.details["to"] = sorted(dests)
+            occurrence.details["to"] = _names_of(dests, control)
 
         def is_on_link(source: str, dest: str) -> bool:
-            return (sources is None or is_among(source, sources)) and (dests is None or is_among(dest, dests))
+            is_sender = sources is None or is_among(source, sources, control)
+            return is_sender and (dests is None or is_among(dest, dests, control))
 
         matches_nobody = sources == frozenset() or dests == frozenset()
         return None if matches_nobody else is_on_link
@@ -393,3 +398,9 @@ def _counts_per_link(match: Match, control: Control) -> bool:
         return False
     is_one_link = is_single_name(match.source, control) and is_single_name(match.dest, control)
     return not is_one_link
+
+
+def _names_of(ends: frozenset[str], control: Control) -> list[str]:
+    """Return the ends for faults.jsonl. A region is listed without its nodes."""
+    in_regions = {node for end in ends for node in control.regions.get(end, ())}
+    return sorted(ends - in_regions)

@@ -13,13 +13,20 @@ from typing import Literal, NamedTuple, Self
 
 from pydantic import ConfigDict, Field, model_validator
 
-from chaosctl.experiment.targets import EntryField, TargetField
+from chaosctl.experiment.targets import EntryField, Target, TargetField, target_entries
 from chaosctl.experiment.validation.scope import MAELSTROM_SERVICES
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.occurrence import Occurrence
-from chaosctl.faults.targets import is_leader_missing, resolve_both_ends, resolve_groups, resolve_target, sort_nodes
+from chaosctl.faults.targets import (
+    is_leader_missing,
+    named_regions,
+    resolve_both_ends,
+    resolve_groups,
+    resolve_target,
+    sort_nodes,
+)
 
 Cut = tuple[str, str]
 """A blocked link: (sender, receiver)."""
@@ -43,7 +50,10 @@ class Partition(Fault):
     groups connects both: `groups = [["n1", "n2"], ["n2", "n3"]]`. Services such as `lin-kv` are on the side of the
     largest group, unless the fault names them.
 
-    - `isolate`: each `target` is alone.
+    A region takes its clients with it. If these have no serving node beside them, and the fault does not name their
+    region, they are with the nodes that it does not name either.
+
+    - `isolate`: each `target` is alone. The nodes of a region stay together.
     - `one-way`: messages from `from` to `to` are lost. The other direction works.
     - `link`: `from` and `to` cannot reach each other, but both reach all other nodes. The default of each is `random`.
     - `bridge`: two halves. Only `target` reaches both.
@@ -93,6 +103,8 @@ class Partition(Fault):
         occurrence.groups = list(layout.sides)
         occurrence.cuts = [[source, dest] for source, dest in layout.cuts]
         occurrence.details = {"shape": self.shape or "groups"}
+        if self.shape == "isolate" and (regions := named_regions(self.target, control)):
+            occurrence.details["regions"] = regions
         if layout.ends is not None:
             occurrence.details["from"], occurrence.details["to"] = layout.ends
         occurrence.effect = _blocking_effect(layout, control)
@@ -113,7 +125,7 @@ class Partition(Fault):
     def _lay_out_one_way(self, control: Control) -> _Layout:
         """Block one direction. A missing `from` or `to` means all other nodes."""
         senders, receivers = self._resolve_ends(control, default="rest")
-        return _Layout(one_way_cuts(senders, receivers), targets=senders)
+        return _Layout(one_way_cuts(senders, receivers), targets=sort_nodes(senders, control))
 
     def _lay_out_link(self, control: Control) -> _Layout:
         left, right = self._resolve_ends(control, default="random")
@@ -126,23 +138,37 @@ class Partition(Fault):
             receivers, senders = resolve_both_ends(self.dest or default, default, control)
         else:
             senders, receivers = resolve_both_ends(self.source, self.dest or default, control)
-        return sort_nodes(senders, control), sort_nodes(receivers, control)
+        source, dest = self.source or default, self.dest or default
+        return (
+            sort_nodes(senders, control) + _client_regions_at(source, dest, control),
+            sort_nodes(receivers, control) + _client_regions_at(dest, source, control),
+        )
 
     def _lay_out_around_target(self, control: Control) -> _Layout:
         """Build one of the shapes that have a target. The other nodes take their places in random order."""
         targets = resolve_target("random" if self.target is None else self.target, control)
-        if not targets:
+        regions = named_regions(self.target, control) if self.shape == "isolate" else []
+        if not targets and not regions:
             return _Layout(cuts=[])
         others = _shuffled([node for node in control.nodes if node not in targets], control)
 
         if self.shape == "isolate":
-            groups = resolve_groups([[node] for node in targets], control)
+            in_regions = resolve_target(regions, control)
+            single_nodes = [node for node in targets if node not in in_regions]
+            groups = resolve_groups([[name] for name in (*regions, *single_nodes)], control)
             return _Layout(cuts_between(groups), targets, sides=_disjoint_sides(groups, control))
         if self.shape == "chain":
             return _Layout(chain_cuts([*targets, *others]), targets)
         centre, *outer_nodes = targets + others
         cuts_around = bridge_cuts if self.shape == "bridge" else star_cuts
         return _Layout(cuts_around(centre, outer_nodes), targets)
+
+
+def _client_regions_at(end: Target, other_end: Target, control: Control) -> list[str]:
+    """Return the `client_regions` at one end of a partition: those that it names, and with "rest" or "all" others."""
+    entries, other_entries = target_entries(end), target_entries(other_end)
+    takes_unnamed = "rest" in entries or "all" in entries
+    return [each for each in control.client_regions if each in entries or (takes_unnamed and each not in other_entries)]
 
 
 # The blocked links of each shape.
@@ -196,7 +222,7 @@ def chain_cuts(nodes: Sequence[str]) -> list[Cut]:
 def _blocking_effect(layout: _Layout, control: Control) -> Effect:
     """Return the effect that blocks the links of a partition.
 
-    The cuts do not name clients. So a client counts as its *home*, the node that it talks to.
+    The cuts do not name clients. So a client counts as its *home*: a node, or a region without a serving node.
     """
     cuts = frozenset(layout.cuts)
     cut_off_nodes = _cut_off_from_maelstrom_services(layout)

@@ -1,6 +1,7 @@
 """Resolves the target of a fault to nodes, at the moment when the fault starts.
 
-A target lists *single names*, roles, and *keywords* such as `leader` and `random`. For example, `["leader", "random"]`
+A target lists *single names*, roles, regions, and *keywords* such as `leader` and `random`.
+For example, `["leader", "random"]`
 stands for the current leader and one other node. A single name stands for itself: a node, a server, a client, or a
 Maelstrom service such as `lin-kv`. `{ random = "worker" }` draws one node of those that its names stand for.
 
@@ -10,7 +11,7 @@ sender or receiver as it comes.
 Random choices use `control.random` and lists in a fixed order, so the same seed selects the same nodes.
 """
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from chaosctl.experiment.model import is_client
 from chaosctl.experiment.targets import Target, TargetEntry, target_entries, target_names
@@ -35,25 +36,36 @@ def resolve_target(target: Target, control: Control, taken: Collection[str] = ()
     return sort_nodes(chosen, control)
 
 
-def resolve_groups(groups: Iterable[Sequence[TargetEntry]], control: Control) -> list[list[str]]:
-    """Resolve the groups of a partition. The remaining nodes form a last group, and empty groups are dropped."""
+def resolve_groups(groups: Sequence[Sequence[TargetEntry]], control: Control) -> list[list[str]]:
+    """Resolve the groups of a partition. The remaining nodes form a last group, and empty groups are dropped.
+
+    A region whose clients have no serving node is a member too. If no group names it, it is with the remaining nodes.
+    """
     resolved: list[list[str]] = []
     named: set[str] = set()
     for group in groups:
         nodes = resolve_target(group, control, taken=named)
-        resolved.append(nodes)
-        named.update(nodes)
+        resolved.append(nodes + [region for region in control.client_regions if region in group])
+        named.update(resolved[-1])
     resolved.append([node for node in control.nodes if node not in named])
+
+    rest = next((members for members, group in zip(resolved, groups, strict=False) if "rest" in group), resolved[-1])
+    if not rest and not any(named_regions(group, control) for group in groups):
+        rest = max(resolved, key=len)  # The partition only divides the nodes, and is not meant to cut off clients.
+    rest += [region for region in control.client_regions if region not in named]
     return [group for group in resolved if group]
 
 
 def resolve_ends(target: Target, control: Control, taken: Collection[str] = ()) -> frozenset[str]:
-    """Resolve the senders (`from`) or receivers (`to`) of a fault. Names that mean no node stay unchanged."""
-    node_names = (*control.nodes, *control.placement, *TARGET_KEYWORDS)
+    """Resolve the senders (`from`) or receivers (`to`) of a fault. Names that mean no node stay unchanged.
+
+    The name of a region stays too, beside its nodes, because it also stands for the clients there.
+    """
+    node_names = (*control.nodes, *control.placement, *control.regions, *TARGET_KEYWORDS)
     entries = target_entries(target)
     other_names = [entry for entry in entries if isinstance(entry, str) and entry not in node_names]
     node_entries = [entry for entry in entries if entry not in other_names]
-    return frozenset(resolve_target(node_entries, control, taken) + other_names)
+    return frozenset(resolve_target(node_entries, control, taken) + other_names + named_regions(target, control))
 
 
 def resolve_both_ends(source: Target, dest: Target, control: Control) -> tuple[frozenset[str], frozenset[str]]:
@@ -76,9 +88,20 @@ def resolve_both_ends(source: Target, dest: Target, control: Control) -> tuple[f
     return senders, (free_receivers if has_link else frozenset())
 
 
-def is_among(name: str, ends: frozenset[str]) -> bool:
-    """Return whether a sender or receiver is one of these ends. The keyword `clients` stands for every client."""
-    return name in ends or ("clients" in ends and is_client(name))
+def named_regions(target: Target | None, control: Control) -> list[str]:
+    """Return the regions that a target means as a whole. One from which it only draws a node is not among them."""
+    return [region for region in control.regions if region in target_entries(target)]
+
+
+def is_among(name: str, ends: frozenset[str], control: Control) -> bool:
+    """Return whether a sender or receiver is one of these ends. `clients` means every client, and a region its own."""
+    if name in ends:
+        return True
+    if not is_client(name):
+        return False
+    home = control.home(name) if control.regions else None
+    homes = (each for region, nodes in control.regions.items() if region in ends for each in (region, *nodes))
+    return "clients" in ends or any(each == home for each in homes)
 
 
 def asks_for_leader(target: Target | None, control: Control) -> bool:
@@ -108,7 +131,7 @@ def name_matcher(name: str | None, control: Control) -> Callable[[str], bool]:
     if _means_follower(name, control):
         return lambda other: other in _followers(control)
     ends = resolve_ends(name, control)
-    return lambda other: is_among(other, ends)
+    return lambda other: is_among(other, ends, control)
 
 
 def is_single_name(name: str, control: Control) -> bool:
@@ -134,8 +157,8 @@ def _resolve_name(name: str, control: Control, taken: Collection[str]) -> Collec
         return [name]
     if name in LEADER_TARGETS:  # Takes precedence over a role that is also called "leader".
         return _leaders(name, control)
-    if name in control.placement:
-        return control.placement[name]
+    if name in (*control.placement, *control.regions):
+        return (control.placement | control.regions)[name]
     if name in ("random", FOLLOWER, "minority", "majority"):
         return _sample(name, candidates, control)
     if name == "all":

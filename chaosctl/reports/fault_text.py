@@ -205,7 +205,8 @@ def _link_phrase(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
         from_phrase = f" from {_name_endpoint(source, all_nodes)}" if source else ""
         to_phrase = f" to {_name_endpoint(dest, all_nodes)}" if dest else ""
         return from_phrase + to_phrase
-    return f" from and to {name_nodes(row.targets, roles)}" if row.targets else ""
+    ends = [*row.details.get("regions", ()), *row.targets]
+    return f" from and to {name_nodes(ends, roles)}" if ends else ""
 
 
 def _setting(row: FaultRow, key: str) -> Any:
@@ -293,8 +294,10 @@ def _describe_partition(row: FaultRow, all_nodes: Sequence[str], roles: Roles, *
         return f"{subject} blocks the links of {left} with {right}"
 
     groups = row.groups or sides_of({(source, dest) for source, dest in row.cuts}, all_nodes)
-    if row.groups or len(groups) == 2:
-        return f"{subject} {_split_phrase(groups, roles)}"
+    regions = row.details.get("regions")
+    if regions or row.groups or len(groups) == 2:
+        phrase = _isolation_phrase(regions, row.targets, roles) if regions else _split_phrase(groups, roles)
+        return f"{subject} {phrase}"
 
     if shape == "one-way" and row.cuts:
         senders = _in_node_order({source for source, _ in row.cuts}, all_nodes)
@@ -303,6 +306,12 @@ def _describe_partition(row: FaultRow, all_nodes: Sequence[str], roles: Roles, *
 
     undirected_links = {frozenset(link) for link in row.cuts}
     return f"{subject} blocks {len(undirected_links)} links"
+
+
+def _isolation_phrase(regions: Sequence[str], nodes: Sequence[str], roles: Roles) -> str:
+    """Return "isolates the region eu: n3 and n4"."""
+    members = f": {name_nodes(nodes, roles)}" if nodes else ""
+    return f"isolates the {plural(len(regions), 'region')} {name_nodes(regions)}{members}"
 
 
 def _split_phrase(groups: Sequence[Sequence[str]], roles: Roles) -> str:

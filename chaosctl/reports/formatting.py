@@ -11,6 +11,7 @@ import math
 import re
 from collections.abc import Collection
 
+from chaosctl.analysis.history.files.measurements import REGION_PREFIX
 from chaosctl.support.units import NS_PER_S
 
 SLICE_LABELS = {
@@ -108,6 +109,11 @@ def with_deadline(metric: str, timeouts_s: Collection[float]) -> str:
         return metric
     (timeout_s,) = timeouts_s
     return f"{metric} in {timeout_s:g} s"
+
+
+def region_label(region: str | None) -> str:
+    """Return "region eu", as in the keys of comparisons and baselines, or "" for all regions."""
+    return REGION_PREFIX + region if region else ""
 
 
 def scope_label(metric: str, phase: str = "all", side: str = "", subject: str = "", *, is_closed_loop: bool) -> str:

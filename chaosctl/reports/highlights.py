@@ -7,7 +7,7 @@
 Availability comes first, overall and by phase: the share of operations that were answered within their timeout, or
 without a rate their share of the clients' time. Special lines may follow it: operations that were never sent or had to
 wait for the end of a fault, and how fast a broadcast spread. Then come the metrics that have a threshold, those that
-the experiment file lists in `highlight`, and the latency if it rose.
+the experiment file lists in `highlight`, the latency if it rose, and a line for the clients of each region.
 
 A threshold covers the whole run unless it has a scope. A scope is a phase (before, during or after the faults), a side
 of a partition, or one kind of operation.
@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.findings import ThresholdResult
+from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics import depends_on_time
@@ -29,6 +30,7 @@ from chaosctl.reports.formatting import (
     format_bounds,
     format_rounded,
     join_nonempty,
+    region_label,
     scope_label,
     time_text,
 )
@@ -37,6 +39,9 @@ from chaosctl.support.text import printable
 
 MAX_METRICS = 4
 """Metrics that the opening shows, besides the waiting operations and the latency."""
+
+MAX_REGIONS = 6
+"""Regions that the opening has room for. The table of metrics has them all."""
 
 LATENCY_RISE = 2
 """Latency rose if it is this many times as high during faults as without them."""
@@ -75,7 +80,8 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     measured = [highlight for highlight in candidates if highlight is not None]
     lines = Counter(highlight.name for highlight in measured)  # Two values of one metric must say how they differ.
     measured = [each._replace(note=each.note or "whole run") if lines[each.name] > 1 else each for each in measured]
-    return [*measured[:MAX_METRICS], *_waiting_operations(run), *_risen_latency(run), *_busiest_node(run, measured)]
+    special_lines = [*_waiting_operations(run), *_risen_latency(run), *_busiest_node(run, measured), *_regions(run)]
+    return [*measured[:MAX_METRICS], *special_lines]
 
 
 def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
@@ -94,7 +100,7 @@ def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | Non
 
     value = (">= " if measured.is_lower_bound else "") + format_rounded(measured.value, unit)
     note = _with_warning(run, name, join_nonempty("; ", *notes))
-    subject = join_nonempty(", ", measured.f, measured.type)
+    subject = join_nonempty(", ", region_label(measured.region), measured.f, measured.type)
     is_closed_loop = run.recording.info.is_closed_loop
     scope = scope_label(name, measured.phase, measured.side or "", subject, is_closed_loop=is_closed_loop)
     return Highlight(printable(name), value, printable(note), printable(scope))
@@ -121,7 +127,9 @@ def _with_warning(run: StoredRun, metric: str, note: str) -> str:
 def _outage_note(run: StoredRun, threshold: ThresholdResult | None) -> str:
     """Name the operation and side of the longest outage that a threshold covers, or of the whole run."""
     scope = (threshold.phase, threshold.side or "", threshold.f or "") if threshold else ("all", "", "")
-    outages = run.metrics.values_of("longest-unavailability") if run.metrics else []
+    region = (threshold and threshold.region) or ""
+    values = run.metrics.values_of("longest-unavailability") if run.metrics else []
+    outages = [value for value in values if value.region == region]
     longest = next((value for value in outages if (value.phase, value.side or value.node, value.f) == scope), None)
     if longest is None or not outage_name(longest):
         return ""
@@ -129,8 +137,8 @@ def _outage_note(run: StoredRun, threshold: ThresholdResult | None) -> str:
 
 
 def _has_scope(threshold: ThresholdResult) -> bool:
-    """Return whether a threshold covers only one operation (`f`), outcome (`type`), side or phase."""
-    return bool(threshold.f or threshold.type or threshold.side) or threshold.phase in PHASES
+    """Return whether a threshold covers only one operation (`f`), outcome (`type`), side, region or phase."""
+    return bool(threshold.f or threshold.type or threshold.side or threshold.region) or threshold.phase in PHASES
 
 
 def _scope_phrase(threshold: ThresholdResult) -> str:
@@ -140,7 +148,8 @@ def _scope_phrase(threshold: ThresholdResult) -> str:
     side = f"the {threshold.side} side" if threshold.side in ("majority", "minority") else threshold.side
     side_phrase = f" on {side}" if side else ""
     phase_phrase = f" {PHASE_LABELS[threshold.phase]}" if threshold.phase in PHASES else ""
-    return subject_phrase + side_phrase + phase_phrase
+    region_phrase = f" in {threshold.region}" if threshold.region else ""
+    return subject_phrase + side_phrase + region_phrase + phase_phrase
 
 
 # Special lines.
@@ -181,6 +190,35 @@ def _busiest_node(run: StoredRun, shown: list[Highlight]) -> Iterator[Highlight]
         yield Highlight("busy-share", format_rounded(by_node[node], "share"), note, note)
 
 
+def _regions(run: StoredRun) -> Iterator[Highlight]:
+    """Yield the availability and the median latency that the clients of each region saw, without and with faults."""
+    regions = [region for region in run.recording.info.regions if overall_value(run, "availability", region=region)]
+    for region in regions[:MAX_REGIONS]:
+        share = overall_value(run, "availability", "faults", region=region)
+        if share is None:
+            note = _regional_latency(run, region, "all")
+        else:
+            calm = "before" if _regional_latency(run, region, "before") else "after"
+            usual = _regional_latency(run, region, calm)
+            # If nothing was served, the only answers are those that waited for the end of the fault.
+            latency = _regional_latency(run, region, "faults") if share.value else ""
+            during_faults = join_nonempty(", ", f"during faults {_rounded(share, 'share')}", latency)
+            note = join_nonempty("; ", usual and f"{calm} {usual}", during_faults)
+        availability = _rounded(overall_value(run, "availability", region=region), "share")
+        yield Highlight(printable(f"availability in {region}"), availability, _with_warning(run, "availability", note))
+
+
+def _regional_latency(run: StoredRun, region: str, phase: str) -> str:
+    median = _rounded(overall_value(run, "latency-p50", phase, region=region), "ms")
+    return median and f"p50 {median}"
+
+
+def _rounded(measured: MeasuredValue | None, unit: str) -> str:
+    if measured is None or measured.value is None:
+        return ""
+    return (">= " if measured.is_lower_bound else "") + format_rounded(measured.value, unit)
+
+
 def _unsent_operations(run: StoredRun) -> Highlight | None:
     """Return how many operations the workload scheduled but no client sent, with the most frequent reason.
 
@@ -214,7 +252,7 @@ def _stable_latency(run: StoredRun) -> Highlight | None:
 
 def _is_in_availability_note(threshold: ThresholdResult) -> bool:
     """Return whether a threshold is shown in the availability line, next to its phase or side."""
-    is_overall_or_by_side = threshold.side in (None, "", "majority", "minority")
+    is_overall_or_by_side = threshold.side in (None, "", "majority", "minority") and not threshold.region
     return threshold.metric == "availability" and not threshold.f and is_overall_or_by_side
 
 

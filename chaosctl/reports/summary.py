@@ -6,7 +6,7 @@
     operations, failed                0       29        0        29
 
 The metrics table has a column per phase: before, during and after the faults, and the whole run. It has a row per
-slice. A slice is the part of a metric for one side of a partition, or for one `type`, such as failed operations. A
+slice. A slice is the part of a metric for one side of a partition, one region, or one `type`, such as failures. A
 value or threshold with `f` set covers only the operation of that name, and has no row. Neither has a slice that
 is 0 in every phase: a note below the table names such metrics.
 
@@ -32,6 +32,7 @@ from chaosctl.reports.formatting import (
     format_bounds,
     format_metric,
     join_nonempty,
+    region_label,
     time_text,
     with_deadline,
 )
@@ -54,6 +55,9 @@ DEFAULT_METRICS = (
     "throughput",
 )
 """Shown by default, after the metrics that the experiment names."""
+
+REGIONAL_METRICS = ("availability", "latency-p50", "latency-p95", "latency-p99")
+"""These have a row for each region even without `--all`."""
 
 
 class ResultLine(msgspec.Struct, frozen=True):
@@ -94,7 +98,7 @@ def threshold_name(threshold: ThresholdResult) -> str:
     """Return "availability", or with a scope "availability (faults, minority, write)"."""
     metric = join_nonempty(" ", threshold.metric, threshold.type)
     phase = "" if threshold.phase == "all" else threshold.phase
-    scope = join_nonempty(", ", phase, threshold.side, threshold.f)
+    scope = join_nonempty(", ", phase, threshold.side, region_label(threshold.region), threshold.f)
     return printable(f"{metric} ({scope})" if scope else metric)
 
 
@@ -125,11 +129,12 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     for name in _metrics_in_registry_order(metrics) if show_all else _main_metrics(run):
         metric = metrics[name]
         for part, by_phase in _slices_of(metric):
-            if part.side and not show_all:
+            is_main_slice = not part.side and (not part.region or name in REGIONAL_METRICS)
+            if not (is_main_slice or show_all):
                 continue
             label = _row_name(run, name, part)
             cells = [_format_cell(metric, by_phase.get(phase)) for phase in phases]
-            if set(cells) - {"", format_metric(0, metric.unit)}:
+            if set(cells) - {"", format_metric(0, metric.unit)} or (part.region and name == "availability"):
                 rows.append((label, *cells))
             elif any(cells) and name != "operations":
                 zeros.append(label)
@@ -167,6 +172,7 @@ def _main_metrics(run: StoredRun) -> list[str]:
 
 class _Slice(NamedTuple):
     side: str
+    region: str
     type: str
 
 
@@ -175,9 +181,9 @@ def _slices_of(metric: MeasuredMetric) -> list[tuple[_Slice, dict[str, MeasuredV
     slices: dict[_Slice, dict[str, MeasuredValue]] = {}
     for value in metric.values:
         if not value.f and not value.node:
-            slices.setdefault(_Slice(value.side, value.type), {})[value.phase] = value
+            slices.setdefault(_Slice(value.side, value.region, value.type), {})[value.phase] = value
     ranks = {result: rank for rank, result in enumerate(get_args(Result))}
-    ordered = sorted(slices, key=lambda part: (part.side, ranks.get(part.type, len(ranks))))
+    ordered = sorted(slices, key=lambda part: (part.side, part.region, ranks.get(part.type, len(ranks))))
     return [(part, slices[part]) for part in ordered]
 
 
@@ -190,8 +196,10 @@ def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
 def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
     """Return "operations, failed", "availability in 0.5 s, minority side" or "longest-unavailability (write)"."""
     label = with_deadline(metric, {run.recording.info.timeout})
-    name = ", ".join([label, *(SLICE_LABELS.get(word, word) for word in (part.type, part.side) if word)])
-    worst = outage_name(overall_value(run, metric, side=part.side)).removesuffix(f", {part.side} side")
+    words = (part.type, part.side, region_label(part.region))
+    name = ", ".join([label, *(SLICE_LABELS.get(word, word) for word in words if word)])
+    overall = overall_value(run, metric, side=part.side, region=part.region)
+    worst = outage_name(overall).removesuffix(f", {part.side} side")
     return printable(f"{name} ({worst})" if worst else name)
 
 
@@ -242,15 +250,17 @@ def _first_of_each_problem(run: StoredRun) -> list[str]:
 # Looking up metrics. A run that did not finish has none, and a report must still be possible.
 
 
-def overall_value(run: StoredRun, metric: str, phase: str = "all", side: str = "") -> MeasuredValue | None:
+def overall_value(
+    run: StoredRun, metric: str, phase: str = "all", side: str = "", region: str = ""
+) -> MeasuredValue | None:
     """Return a metric's value over all nodes and operations, or None if it has no sample.
 
-    By default it covers the whole run and all clients. `side` selects those on one side of a partition.
+    By default it covers the whole run and all clients. `side` and `region` select some of the clients.
     """
     if not run.metrics:
         return None
     outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
-    measured = run.metrics.find(metric, phase=phase, side=side, type=outcome)
+    measured = run.metrics.find(metric, phase=phase, side=side, region=region, type=outcome)
     return None if measured is None or measured.value is None else measured
 
 

@@ -106,6 +106,7 @@ class Plan:
             subject=experiment.system.subject,
             pattern="",
             placement=subject.placement,
+            regions={region: tuple(nodes) for region, nodes in experiment.network.regions.items()},
             options=dict(experiment.system.options),
             workload=subject.workload_kind,
             workload_options=asdict(self.workload.options),

@@ -19,7 +19,7 @@ from typing import Self
 
 import msgspec
 
-from chaosctl.analysis.history.files.measurements import MeasuredValue, MetricKey, RunMetrics
+from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MeasuredValue, MetricKey, RunMetrics
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.node.messages import RUNNER
@@ -160,8 +160,9 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
     for metric, measured in metrics.items():
         for value in measured.values:
             if value.value is not None and not value.node:
-                # A slice narrows a value to one side of a partition, one operation (`f`), or one type.
-                slices = tuple(part for part in (value.side, value.f, value.type) if part)
+                # A slice narrows a value to one side of a partition, one region, one operation (`f`), or one type.
+                region = value.region and REGION_PREFIX + value.region
+                slices = tuple(part for part in (value.side, region, value.f, value.type) if part)
                 yield intern(str(MetricKey(metric, value.phase, slices))), value  # Every seed repeats these keys.
 
 

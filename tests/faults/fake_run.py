@@ -41,6 +41,8 @@ class FakeControl:
         self.nodes = tuple(f"n{number + 1}" for number in range(nodes))
         self.servers: tuple[str, ...] = ()
         self.placement = {"voter": self.nodes, "manager": ("n1",), "acceptor": self.nodes[-3:]}
+        self.regions: dict[str, tuple[str, ...]] = {}
+        self.client_regions: tuple[str, ...] = ()
         self.has_labels = False
         self.random = Random(seed)
         self.leaders_newest_first: list[str] = []

@@ -53,6 +53,13 @@ class Side(msgspec.Struct, frozen=True):
     is_majority: bool
     start_ns: int
     end_ns: int
+    client_regions: frozenset[str] = frozenset()
+    """The regions on this side that have clients, but no serving node."""
+
+    @property
+    def homes(self) -> frozenset[str]:
+        """The homes of the clients on this side (`Call.home`)."""
+        return self.nodes | self.client_regions
 
     @property
     def name(self) -> SideName:
@@ -83,7 +90,8 @@ class Phases(msgspec.Struct, frozen=True):
         end_ns = end_of_run_ns(recording)
         faults = fault_periods(recording, end_ns)
         partitions = [fault for fault in faults if len(fault.row.groups) > 1]
-        sides = _sides_of(recording.info.nodes, partitions)
+        sides = _sides_of(recording.info.nodes, tuple(recording.info.regions), partitions)
+        homes = (*recording.info.nodes, *recording.info.regions)
         planned_duration_ns = recording.info.load_end_ns or end_ns
         return cls(
             duration_ns=min(planned_duration_ns, end_ns),  # An interrupted run may end earlier.
@@ -91,7 +99,7 @@ class Phases(msgspec.Struct, frozen=True):
             faults=tuple(faults),
             fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
             sides=tuple(sides),
-            sides_by_node={node: [side for side in sides if node in side.nodes] for node in recording.info.nodes},
+            sides_by_node={home: [side for side in sides if home in side.homes] for home in homes},
             are_nodes_peers=recording.info.workload != "application",
         )
 
@@ -185,7 +193,7 @@ def end_of_run_ns(recording: Recording) -> int:
     return min(planned_ns, last_ns) if planned_ns > 0 else max(last_ns, 0)
 
 
-def _sides_of(nodes: tuple[str, ...], partitions: list[FaultPeriod]) -> list[Side]:
+def _sides_of(nodes: tuple[str, ...], regions: tuple[str, ...], partitions: list[FaultPeriod]) -> list[Side]:
     """Return the sides in order of time.
 
     While several partitions are active, a side is a group that none of them splits. For example, `a b | c d` and
@@ -198,16 +206,19 @@ def _sides_of(nodes: tuple[str, ...], partitions: list[FaultPeriod]) -> list[Sid
         for span in pairwise(own_edges):
             partitions_by_span[span].append(fault)
 
-    spans_by_group: dict[frozenset[str], list[Span]] = {}
+    spans_by_group: dict[tuple[frozenset[str], frozenset[str]], list[Span]] = {}
     for span, active_partitions in partitions_by_span.items():
+        cuts = {(source, dest) for fault in active_partitions for source, dest in fault.row.cuts}
+        cut_regions = {source for source, _ in cuts}.intersection(regions)
         for node in nodes:
             group = _reachable_nodes(node, nodes, active_partitions)
-            spans_by_group.setdefault(group, []).append(span)
+            client_regions = frozenset(region for region in cut_regions if (region, node) not in cuts)
+            spans_by_group.setdefault((group, client_regions), []).append(span)
 
     sides = []
-    for group, group_spans in spans_by_group.items():
+    for (group, client_regions), group_spans in spans_by_group.items():
         is_majority = 2 * len(group) > len(nodes)
-        sides += [Side(group, is_majority, start_ns, end_ns) for start_ns, end_ns in merge_spans(group_spans)]
+        sides += [Side(group, is_majority, *span, client_regions) for span in merge_spans(group_spans)]
     return sorted(sides, key=lambda side: (side.start_ns, sorted(side.nodes)))
 
 

@@ -86,6 +86,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     # The nodes.
     subject: str = ""
     """What is tested, in a few words for reports; empty for an imported history."""
+    regions: dict[str, tuple[str, ...]] = {}
+    """The nodes of each region."""
     tolerates_exits: bool = False
     """Whether a node may exit on its own. chaosctl then restarts it."""
     server_nodes: tuple[str, ...] = ()
@@ -173,6 +175,10 @@ class RunInfo(msgspec.Struct, frozen=True):
     def hosts_of(self, role: str) -> tuple[str, ...]:
         """Return the nodes that have a role; all nodes if the experiment does not place it."""
         return self.placement.get(role, self.nodes)
+
+    def region_of(self, node: str) -> str:
+        """Return the region of a node, or "" if it has none."""
+        return next((region for region, nodes in self.regions.items() if node in nodes), "")
 
     def int_option(self, name: str) -> int | None:
         """Return a whole-number option of the pattern or else of the workload; None if neither has it."""

@@ -143,7 +143,7 @@ def _slowest_answer_ns(recording: Recording, selection: Slice) -> int:
 
 
 def _slice_of(measured: MeasuredValue) -> Slice:
-    return Slice(cast("PhaseName", measured.phase), measured.side, measured.f, measured.node)
+    return Slice(cast("PhaseName", measured.phase), measured.side, measured.f, measured.node, measured.region)
 
 
 def _lateness_ns(recording: Recording) -> float:

@@ -1,6 +1,6 @@
 """Compares the measured metrics with the thresholds in the experiment file.
 
-A threshold selects one value of a metric by phase, side, operation (`f`) and type, and gives it a `min` or a `max`:
+A threshold selects one value of a metric by phase, side, region, operation (`f`) and type, and sets a `min` or `max`:
 
     { metric = "availability", phase = "faults", side = "majority", min = 0.9 }
 
@@ -71,6 +71,7 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
         result=Verdict.UNKNOWN,
         phase=threshold.phase,
         side=threshold.side,
+        region=threshold.region,
         f=threshold.f,
         type=threshold.type,
         min=threshold.min,
@@ -106,9 +107,9 @@ def _select_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredVal
         side, node = threshold.side, ""
     else:
         side, node = "", threshold.side or ""
-    wanted = (threshold.phase, side, node, threshold.f or "")
+    wanted = (threshold.phase, side, node, threshold.region or "", threshold.f or "")
     values = metrics.values_of(threshold.metric)
-    return [value for value in values if (value.phase, value.side, value.node, value.f) == wanted]
+    return [value for value in values if (value.phase, value.side, value.node, value.region, value.f) == wanted]
 
 
 def _select_type(threshold: Threshold, values: Sequence[MeasuredValue]) -> list[MeasuredValue]:
@@ -127,7 +128,13 @@ def _select_type(threshold: Threshold, values: Sequence[MeasuredValue]) -> list[
 def _why_no_value(threshold: Threshold) -> str:
     """Explain that the run has no value for a threshold."""
     phase = None if threshold.phase == "all" else threshold.phase
-    selectors = {"phase": phase, "side": threshold.side, "f": threshold.f, "type": threshold.type}
+    selectors = {
+        "phase": phase,
+        "side": threshold.side,
+        "region": threshold.region,
+        "f": threshold.f,
+        "type": threshold.type,
+    }
     selection = ", ".join(f"{key} = {value}" for key, value in selectors.items() if value)
     return f"The run has no value for {selection or 'this metric'}."
 

@@ -26,6 +26,12 @@ from chaosctl.support.user_code import is_user_file
 
 DEFAULT_DURATION = "3s"
 
+DURATION_WITH_REGIONS = "30s"
+"""Between continents, the first election alone may take the usual duration."""
+
+RATE_WITH_REGIONS = 20
+"""Without a rate, clients beside their node could send 100,000 operations while the protocol waits for its timeouts."""
+
 
 class PatternScope(Scope):
     """`system.pattern`. A pattern declares most of its own defaults."""
@@ -53,6 +59,7 @@ class PatternScope(Scope):
         pattern, system = cls.select(data, catalogue).pattern, data.get("system")
         if pattern is None or not isinstance(system, dict):
             return
+        _add_regional_defaults(data)
         data.setdefault("duration", DEFAULT_DURATION)
         annotations = get_type_hints(pattern.options)
         for path in (("system",), ("system", "options"), ("system", "roles")):
@@ -254,6 +261,16 @@ class PatternScope(Scope):
     def check_leader(self, word: str, path: KeyPath) -> None:
         if self.pattern.leader_event is None:
             self.diagnostics.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
+
+
+def _add_regional_defaults(data: TomlTable) -> None:
+    network = data.get("network")
+    if not isinstance(network, dict) or not network.get("regions"):
+        return
+    data.setdefault("duration", DURATION_WITH_REGIONS)
+    workload = data.setdefault("workload", {})
+    if isinstance(workload, dict) and workload.keys().isdisjoint(("clients", "script", "stages")):
+        workload.setdefault("rate", RATE_WITH_REGIONS)
 
 
 def _role_count_text(pattern: Pattern, role: str, count: int, system: TomlTable) -> str:

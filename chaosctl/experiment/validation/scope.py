@@ -22,6 +22,7 @@ from chaosctl.experiment.services.workloads import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.topology import Topology
 from chaosctl.experiment.values import TomlTable
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern
@@ -99,6 +100,7 @@ class Scope:
         self.operations = catalogue.workload_operations(self.workload) if self.workload else None
         has_invalid_nodes = any(diagnostics.has_error_at("system", key) for key in ("nodes", "services"))
         self.nodes = None if has_invalid_nodes else tuple(dict.fromkeys(filter(None, experiment.system.node_names())))
+        self.regions = None if diagnostics.has_error_at("network", "regions") else tuple(experiment.network.regions)
 
     # The steps of loading, in their order. The first three see the raw TOML, whose values may have any type.
 
@@ -210,6 +212,13 @@ class Scope:
         if self.nodes is not None and word not in self.nodes:
             self.diagnostics.add(path, unknown_name_text("node", word, self.nodes))
 
+    def check_region(self, word: str, path: KeyPath, *, at_key: bool = False) -> None:
+        """Accept only the name of a region."""
+        if self.regions == ():
+            self.diagnostics.add(path, 'needs network.regions, such as { us = ["n1"], eu = ["n2", "n3"] }.')
+        elif self.regions is not None and word not in self.regions:
+            self.diagnostics.add(path, unknown_name_text("region", word, self.regions), at_key=at_key)
+
     def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
         """Accept a type of message, or with `may_be_label` a label. The user's nodes may send any type."""
 
@@ -246,18 +255,20 @@ class Scope:
         if self.nodes is None or self.diagnostics.has_error_at("system"):
             return
         # The default number of clients depends on the number of nodes that clients talk to.
-        node_count = len(self.serving_nodes())
+        topology = Topology(self.experiment.network, {})
+        node_count = len(topology.client_homes(self.serving_nodes(), self.experiment.workload.regions))
         client_count = max(self.experiment.workload.client_count(node_count or 1), node_count)
         number = int(word.removeprefix("c"))
         if not 1 <= number <= client_count and not self.diagnostics.has_error_at("workload", "clients"):
             self.diagnostics.add(path, f"unknown client {word}. Valid: c1 to c{client_count}.")
 
     def _check_node_or_role(self, word: str, path: KeyPath, noun: str, keywords: Sequence[str]) -> None:
-        """Accept a node or a role. The caller's other valid `keywords` only appear in the suggestion."""
-        if self.nodes is None or self.roles is None:
+        """Accept a node, a role or a region. The caller's other valid `keywords` only appear in the suggestion."""
+        if self.nodes is None or self.roles is None or self.regions is None:
             return
-        if word not in self.nodes and word not in self.roles:
-            candidates = list(dict.fromkeys([*self.nodes, *self.roles, *keywords]))
+        names = (*self.nodes, *self.roles, *self.regions)
+        if word not in names:
+            candidates = list(dict.fromkeys([*names, *keywords]))
             if nearest_name(word, MAELSTROM_SERVICES):  # Otherwise they would only clutter the list of valid names.
                 candidates += MAELSTROM_SERVICES
             self.diagnostics.add(path, unknown_name_text(noun, word, candidates))

@@ -173,6 +173,8 @@ class ServicesScope(Scope):
             elif self._transport == "streams":
                 problem = 'needs network = "packets" in a service. Use a reset with `probability` for TCP streams.'
                 self.diagnostics.add(path, problem, at_key=True)
+        if experiment.network.regions and self._has_endpoints:
+            self.diagnostics.add(("network", "regions"), _NEEDS_START, at_key=True)
         for number, rule in enumerate(experiment.network.links):
             if rule.duplicate and rule.selects_clients:
                 self.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)

@@ -42,6 +42,8 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
         return
     if threshold.f is not None and "f" in metrics[threshold.metric]:
         scope.check_operation(threshold.f, (*path, "f"))
+    if threshold.region is not None and "region" in metrics[threshold.metric]:
+        scope.check_region(threshold.region, (*path, "region"))
     for key, reason in _selection_errors(scope, threshold).items():
         diagnostics.add((*path, key), reason)
 
@@ -54,6 +56,7 @@ def _selection_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:
         "phase": _phase_error(scope, threshold, dimensions),
         "f": _operation_error(scope, threshold, dimensions),
         "side": _side_error(scope, threshold, dimensions),
+        "region": _region_error(scope, threshold, dimensions),
         "type": _type_error(scope, threshold),
     }
     return {key: error for key, error in errors.items() if error is not None}
@@ -129,7 +132,23 @@ def _side_error(scope: Scope, threshold: Threshold, dimensions: Collection[str])
 def _node_error(scope: Scope, name: str) -> str | None:
     if scope.nodes is None or name in scope.nodes:
         return None
+    if name in (scope.regions or ()):
+        return f'"{name}" is a region. Write region = "{name}".'
     return unknown_name_text("side or node", name, (*SIDES, *scope.nodes))
+
+
+def _region_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str | None:
+    region = threshold.region
+    client_regions = scope.experiment.workload.regions
+    if region is None:
+        return None
+    if "region" not in dimensions:
+        return f"{threshold.metric} has no values per region. Remove this key."
+    if threshold.side is not None:
+        return "does not go with `side`. Remove one of the two keys."
+    if client_regions and region in (scope.regions or ()) and region not in client_regions:
+        return f"{region} has no clients, because it is not in workload.regions."
+    return None
 
 
 def _has_sides(fault: FaultTable) -> bool:

@@ -3,7 +3,7 @@
 A link leads in one direction, from one node or client to another. `effect.py` adds what faults do to it.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
 
 import msgspec
@@ -62,7 +62,9 @@ class Links(dict[tuple[str, str, str], Link]):
     def __init__(self, table: NetworkTable, placement: Mapping[str, Sequence[str]]) -> None:
         super().__init__()
         self._table = table
-        self._topology = Topology(table, placement)
+        self.topology = Topology(table, placement)
+        self.home_of: Callable[[str], str | None] = lambda _name: None
+        """Returns the home of a client, which decides its region."""
         self._default_latency = sampler(table.latency)
         self._is_lossless = False
 
@@ -76,8 +78,8 @@ class Links(dict[tuple[str, str, str], Link]):
         A node's messages to itself arrive immediately, unless a rule names only that node in both `from` and `to`.
         """
         source, dest, message_type = key
-        topology = self._topology
-        rules = topology.rules_for(topology.end(source), topology.end(dest), message_type)
+        sender, receiver = (self.topology.end(name, self.home_of(name)) for name in (source, dest))
+        rules = self.topology.rules_for(sender, receiver, message_type)
         if source == dest:
             link = Link(ConstantSampler(0.0))
             rules = [rule for rule in rules if rule.sources == rule.dests == [source]]

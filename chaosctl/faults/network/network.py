@@ -44,6 +44,7 @@ class Network:
 
     def __init__(self, table: NetworkTable, placement: Mapping[str, Sequence[str]], random: Random) -> None:
         self._links = Links(table, placement)
+        self.topology = self._links.topology
         self._random = random
         self._rank_factors: dict[LinkEnds, int] = {}  # A random number for each link. See `rank`.
         self._effects: list[Effect] = []
@@ -55,6 +56,10 @@ class Network:
         """How often each node has lost power. The proxy sees from it that the sender of a connection is gone."""
         self.end_connections: Callable[[Effect], None] = lambda _effect: None
         """Set by the TCP proxy. It ends the connections that an effect selects, even the idle ones."""
+
+    def locate_clients_with(self, home_of: Callable[[str], str | None]) -> None:
+        """Set the function that returns a client's home, so that its messages take the links of its region."""
+        self._links.home_of = home_of
 
     def delegate_to(self, packets: PacketNetwork) -> None:
         """Let `packets` carry the traffic between nodes. Only the messages of clients then pass this class.

@@ -286,7 +286,7 @@ def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRo
     """Return availability over time: for all clients, then for those of each node, the worst if many."""
     calls = workload_calls(recording)
     used_nodes = {call.home for call in calls}
-    nodes = [node for node in recording.info.nodes if node in used_nodes]
+    nodes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in used_nodes]
 
     # All rows have the same windows, each long enough to hold a few operations of every node.
     calls_per_node = len(calls) // max(1, len(nodes))

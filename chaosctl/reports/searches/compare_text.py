@@ -23,6 +23,7 @@ from collections.abc import Collection, Iterator, Sequence
 from textwrap import TextWrapper
 from typing import NamedTuple
 
+from chaosctl.analysis.history.files.measurements import REGION_PREFIX
 from chaosctl.analysis.history.files.search_documents import (
     ColumnSummary,
     ColumnValue,
@@ -44,7 +45,7 @@ from chaosctl.reports.formatting import (
 )
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, compare_answer
 from chaosctl.reports.symbols import UNICODE, Symbols
-from chaosctl.search.compare.differences import METRICS_DURING_FAULTS, SHOWN_SLICES
+from chaosctl.search.compare.differences import METRICS_DURING_FAULTS, is_shown_on_request
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import align_table, printable
 
@@ -203,7 +204,7 @@ def select_metrics(document: CompareDocument) -> Iterator[ComparedMetric]:
     metric_slices = document["metrics"]
     if document["named_metrics"]:
         for name in document["named_metrics"]:
-            yield from (one for one in metric_slices if one["metric"] == name and set(one["slice"]) <= SHOWN_SLICES)
+            yield from (one for one in metric_slices if one["metric"] == name and is_shown_on_request(one["slice"]))
         return
     names = dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]])
     usual = [one for name in names for one in _main_slices(name, metric_slices)]
@@ -223,14 +224,16 @@ def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) 
 
 
 def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterator[ComparedMetric]:
-    """Yield a metric's total in its main phase. Availability also has each side of a partition."""
+    """Yield a metric's total in its main phase. Availability also has each side and region, the median each region."""
     candidates = [metric_slice for metric_slice in metric_slices if metric_slice["metric"] == metric]
     has_faults = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
     phase = "faults" if has_faults and metric in METRICS_DURING_FAULTS else "all"
     for metric_slice in candidates:
         is_total = not metric_slice["slice"]
         is_availability_of_side = metric == "availability" and set(metric_slice["slice"]).issubset(SIDES)
-        if metric_slice["phase"] == phase and (is_total or is_availability_of_side):
+        is_of_region = all(part.startswith(REGION_PREFIX) for part in metric_slice["slice"])
+        is_main_value_of_region = is_of_region and metric in ("availability", "latency-p50")
+        if metric_slice["phase"] == phase and (is_total or is_availability_of_side or is_main_value_of_region):
             yield metric_slice
 
 

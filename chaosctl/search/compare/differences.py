@@ -11,7 +11,7 @@ from itertools import combinations
 from statistics import median
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MetricKey
 from chaosctl.analysis.history.files.search_documents import ComparedMetric, Difference
 from chaosctl.analysis.history.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import depends_on_time
@@ -26,7 +26,12 @@ RELATIVE_MARGIN, SHARE_MARGIN = 0.01, 0.001
 """A difference must exceed this. A shift by a microsecond in every seed is no chance, but is no answer either."""
 
 SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
-"""`--metric` shows the slices by side of a partition and by outcome. Only `--json` has those by operation."""
+"""`--metric` shows the slices by side of a partition and by outcome, and those by region."""
+
+
+def is_shown_on_request(slices: Collection[str]) -> bool:
+    """Return whether `--metric` shows a value. Only `--json` has those by operation."""
+    return all(part in SHOWN_SLICES or part.startswith(REGION_PREFIX) for part in slices)
 
 
 class Values(NamedTuple):
@@ -76,7 +81,7 @@ def _is_tested(metric: ComparedMetric, named: Collection[str]) -> bool:
     """Every test makes the others stricter, so only a metric that the user names is tested in all phases."""
     name, slices = metric["metric"], set(metric["slice"])
     if name in named:
-        return slices <= SHOWN_SLICES
+        return is_shown_on_request(slices)
     if metric["phase"] == FAULTS and name in METRICS_DURING_FAULTS:
         return not slices or (name == "availability" and slices.issubset(SIDES))
     return metric["phase"] == ALL and not slices

@@ -4,11 +4,13 @@ All faults draw their times and targets from one random stream. Without one of t
 hit elsewhere and the failure is gone. Once they are written down, `Reduction` can remove each by itself.
 """
 
+from collections.abc import Collection
 from typing import Any
 
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.experiment.model import Experiment, FaultTable
+from chaosctl.experiment.targets import target_entries
 from chaosctl.experiment.values import Range
 from chaosctl.faults.plan import fault_names
 from chaosctl.support.units import NS_PER_S
@@ -19,8 +21,9 @@ def with_single_faults(experiment: Experiment, periods: list[FaultPeriod]) -> Ex
     by_name = dict(zip(fault_names(experiment.faults), experiment.faults, strict=True))
     # A node counts the passes of a point from its start, so no time can select one.
     at_points = {name: fault for name, fault in by_name.items() if fault.when and fault.when.point}
+    regions = experiment.network.regions
     singles = [
-        fault.model_copy(update={"name": None} | _times(fault, period) | _targets(fault, period.row))
+        fault.model_copy(update={"name": None} | _times(fault, period) | _targets(fault, period.row, regions))
         for period in periods
         if (fault := by_name.get(period.row.name)) and period.row.name not in at_points
     ]
@@ -39,19 +42,25 @@ def _times(fault: FaultTable, period: FaultPeriod) -> dict[str, Any]:
     return keys
 
 
-def _targets(fault: FaultTable, row: FaultRow) -> dict[str, Any]:
-    """Name the nodes that it hit. "leader" and "all" stay, because they still fit when earlier faults are gone."""
+def _targets(fault: FaultTable, row: FaultRow, regions: Collection[str]) -> dict[str, Any]:
+    """Name the nodes that it hit. "leader" and "all" stay, because they still fit when earlier faults are gone.
+
+    A region stays too, because it means more than its nodes.
+    """
     chosen = {
         "target": list(row.targets),
         "groups": [list(group) for group in row.groups],
         "source": row.details.get("from") or sorted({source for source, _ in row.cuts}),
         "dest": row.details.get("to") or sorted({dest for _, dest in row.cuts}),
     }
-    return {
-        key: nodes
-        for key, nodes in chosen.items()
-        if nodes and getattr(fault, key, None) not in (None, "leader", "all")
-    }
+    keys = {}
+    for key, nodes in chosen.items():
+        written = getattr(fault, key, None)
+        entries = [entry for group in written for entry in group] if written and key == "groups" else written
+        names_a_region = any(entry in regions for entry in target_entries(entries))
+        if nodes and written not in (None, "leader", "all") and not names_a_region:
+            keys[key] = nodes
+    return keys
 
 
 def _exactly(time_ns: int) -> Range:

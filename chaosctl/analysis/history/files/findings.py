@@ -158,8 +158,9 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     metric: str
     result: Verdict
     phase: str = "all"
-    """This and the next three fields select one value of the metric, as in `RunMetrics.find`."""
+    """This and the next four fields select one value of the metric, as in `RunMetrics.find`."""
     side: str | None = None
+    region: str | None = None
     f: str | None = None
     type: str | None = None
     min: float | None = None

@@ -39,7 +39,7 @@ class RunMetrics(Mapping[str, "MeasuredMetric"]):
             raise KeyError(f"the run has no value of {metric} for {selection or 'the whole run'}")
         return measured.value
 
-    def find(
+    def find(  # noqa: PLR0913 - one keyword for each dimension.
         self,
         metric: str,
         *,
@@ -47,14 +47,16 @@ class RunMetrics(Mapping[str, "MeasuredMetric"]):
         side: str = "",
         f: str = "",
         node: str = "",
+        region: str = "",
         type: str = "",  # noqa: A002 - the key of a threshold in the experiment file.
     ) -> "MeasuredValue | None":
-        """Return a metric's value for one phase, side, operation (`f`), node and type, or None if it has none.
+        """Return a metric's value for one phase, side, operation (`f`), node, region and type, or else None.
 
         The defaults select the total of the whole run. The metric `operations` has no total: give an outcome as `type`.
         """
+        wanted = (phase, side, f, node, region, type)
         for value in self.values_of(metric):
-            if (value.phase, value.side, value.f, value.node, value.type) == (phase, side, f, node, type):
+            if (value.phase, value.side, value.f, value.node, value.region, value.type) == wanted:
                 return value
         return None
 
@@ -63,12 +65,13 @@ class RunMetrics(Mapping[str, "MeasuredMetric"]):
         return self[metric].values if metric in self else []
 
     def as_json(self) -> dict[str, Any]:
-        """Return the content of metrics.json as built-in types. It omits each empty `extra`."""
+        """Return the content of metrics.json as built-in types. It omits each empty `extra` and `region`."""
         document: dict[str, Any] = msgspec.to_builtins(self._by_name)
         for measured in document.values():
             for value in measured["values"]:
-                if not value["extra"]:
-                    del value["extra"]
+                for key in ("extra", "region"):
+                    if not value[key]:
+                        del value[key]
         return document
 
     def __getitem__(self, metric: str) -> "MeasuredMetric":
@@ -85,7 +88,7 @@ class RunMetrics(Mapping[str, "MeasuredMetric"]):
 
 
 class MeasuredValue(msgspec.Struct):
-    """A metric's value for one phase, side, operation or node. It is None if there was no sample."""
+    """A metric's value for one phase, side, operation, node or region. It is None if there was no sample."""
 
     value: float | None
     samples: int = 0
@@ -97,6 +100,8 @@ class MeasuredValue(msgspec.Struct):
     node: str = ""
     extra: dict[str, Any] = {}
     """Details that differ from metric to metric. Each metric's docstring names its own."""
+    region: str = ""
+    """The region of the clients; empty for all of them."""
 
     @property
     def type(self) -> str:
@@ -122,13 +127,17 @@ class MeasuredMetric(msgspec.Struct, kw_only=True):
     values: list[MeasuredValue] = []
 
 
+REGION_PREFIX = "region "
+"""Begins the slice of a `MetricKey` that is a region, because a region may have the name of an operation."""
+
+
 class MetricKey(NamedTuple):
     """Names one value in sweeps, comparisons and baselines. Files have it as "availability/faults/majority"."""
 
     metric: str
     phase: str
     slices: tuple[str, ...] = ()
-    """Whichever of side, operation and type apply, in that order."""
+    """Whichever of side, region, operation and type apply, in that order."""
 
     @classmethod
     def parse(cls, text: str) -> Self:

@@ -1,0 +1,96 @@
+"""Semantic checks of `network.regions`, `network.round_trips` and `workload.regions`."""
+
+import re
+from itertools import combinations
+
+from chaosctl.experiment.model import is_client
+from chaosctl.experiment.suggestions import join_names
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.scope import FOLLOWER, RESERVED_NODE_NAMES, Scope
+
+REGIONS: KeyPath = ("network", "regions")
+ROUND_TRIPS: KeyPath = ("network", "round_trips")
+
+NAME_SYNTAX = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
+"""It is a key in `round_trips`, where a dot separates the two regions."""
+
+MAX_REGIONS = 20
+"""Each pair needs a round trip, and each region has its own metrics."""
+
+
+def check_regions(scope: Scope) -> None:
+    """Check that each node is in one region, that each two regions have one round trip, and where the clients are."""
+    if scope.regions is None:
+        return
+    if len(scope.regions) > MAX_REGIONS:
+        scope.diagnostics.add(REGIONS, f"must have at most {MAX_REGIONS} regions.", at_key=True)
+        return
+    for region in scope.regions:
+        if problem := _name_error(scope, region):
+            scope.diagnostics.add((*REGIONS, region), problem, at_key=True)
+    _check_nodes(scope)
+    _check_round_trips(scope)
+
+    workload = scope.experiment.workload
+    for number, region in enumerate(workload.regions):
+        scope.check_region(region, ("workload", "regions", number))
+    if workload.regions and (workload.script or scope.experiment.has_own_requests):
+        problem = "works only with a generated load. Here, each request is sent from beside the node that gets it."
+        scope.diagnostics.add(("workload", "regions"), problem, at_key=True)
+
+
+def _name_error(scope: Scope, region: str) -> str | None:
+    """Return why no region can have this name. A fault that names it must not be ambiguous."""
+    remedy = 'Give the region another name, such as "eu".'
+    if region in (*RESERVED_NODE_NAMES, FOLLOWER) or is_client(region):
+        return f'"{region}" is a reserved name. {remedy}'
+    if region in (*(scope.nodes or ()), *scope.servers()):
+        return f'"{region}" is the name of a node. {remedy}'
+    if region in (scope.roles or ()):
+        return f'"{region}" is the name of a role or a service. {remedy}'
+    if not NAME_SYNTAX.fullmatch(region):
+        return f'"{region}" is not a valid name. Use letters, digits and hyphens, such as "eu-west".'
+    return None
+
+
+def _check_nodes(scope: Scope) -> None:
+    diagnostics = scope.diagnostics
+    region_by_node: dict[str, str] = {}
+    for region, nodes in scope.experiment.network.regions.items():
+        for number, node in enumerate(nodes):
+            scope.check_node(node, (*REGIONS, region, number))
+            if node in region_by_node:
+                problem = f'"{node}" is already in the region {region_by_node[node]}. A node is in exactly one.'
+                diagnostics.add((*REGIONS, region, number), problem)
+            region_by_node.setdefault(node, region)
+
+    homeless = [node for node in scope.nodes or () if node not in region_by_node]
+    if scope.regions and homeless and not diagnostics.has_error_at(*REGIONS):
+        diagnostics.add(REGIONS, f"has no region for {join_names(homeless)}. Add each node to one.", at_key=True)
+
+
+def _check_round_trips(scope: Scope) -> None:
+    diagnostics = scope.diagnostics
+    network = scope.experiment.network
+    if network.round_trips and not network.regions:
+        diagnostics.add(ROUND_TRIPS, 'needs network.regions, such as { us = ["n1"], eu = ["n2", "n3"] }.', at_key=True)
+        return
+
+    given_pairs: set[frozenset[str]] = set()
+    for region, seconds_by_region in network.round_trips.items():
+        scope.check_region(region, (*ROUND_TRIPS, region), at_key=True)
+        for other in seconds_by_region:
+            path = (*ROUND_TRIPS, region, other)
+            scope.check_region(other, path, at_key=True)
+            pair = frozenset([region, other])
+            if region == other:
+                diagnostics.add(path, "is within one region. Set network.latency to half of it instead.", at_key=True)
+            elif pair in given_pairs:
+                problem = f"repeats {other}.{region}. A round trip holds in both directions, so remove one of the two."
+                diagnostics.add(path, problem, at_key=True)
+            given_pairs.add(pair)
+
+    missing = [".".join(pair) for pair in combinations(network.regions, 2) if frozenset(pair) not in given_pairs]
+    if missing and not diagnostics.has_error_at(*ROUND_TRIPS) and not diagnostics.has_error_at(*REGIONS):
+        problem = f'has no round trip for {join_names(missing)}. Add {missing[0]} = "80ms" to network.round_trips.'
+        diagnostics.add(ROUND_TRIPS if network.round_trips else REGIONS, problem, at_key=True)
