@@ -177,3 +177,25 @@ def test_two_phase_commit_is_slow_with_contention():
 
 def test_one_acceptance_chooses_no_value():
     assert read_table("paxos/{")["verdict"] == ["fail", "pass"]
+
+
+# Five nodes in three regions. The columns are 5-0-0, 3-1-1 and 2-2-1, and the leader is in us.
+
+
+@pytest.mark.parametrize(
+    ("row", "to_leader_ms"),
+    [("median latency in us, with all regions", 2), ("median latency in eu", 80), ("median latency in asia", 150)],
+)
+def test_latency_is_the_way_to_the_leader_plus_its_way_to_a_majority(row, to_leader_ms):
+    for latency_ms, to_majority_ms in zip(read_table("regions/{")[row], (2, 2, 80), strict=True):
+        through_follower_ms = latency_ms - to_leader_ms - to_majority_ms
+        assert through_follower_ms in (0, 2)
+
+
+def test_only_a_placement_without_a_majority_in_one_region_survives_its_loss():
+    table = read_table("regions/{")
+    *dependent_s, spread_s = table["time until the next leader, without us"]
+    assert min(dependent_s) > 10
+    # The last heartbeat left up to 0.1 s before the crash. Pre-vote and vote each take a round trip of 0.22 s.
+    assert 1 - 0.1 + 2 * 0.22 < spread_s < 2 + 2 * 0.22
+    assert table["availability without us"] == [0, 0, pytest.approx(100 * (1 - spread_s / 10), abs=3)]

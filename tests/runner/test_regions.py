@@ -13,7 +13,7 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
-from tests.conftest import plan_of, quick_first
+from tests.conftest import plan_of
 
 REGIONS = """
 duration = "3s"
@@ -196,8 +196,16 @@ eu = { asia = "160ms", brazil = "200ms" }
 asia = { brazil = "300ms" }
 """
 
+IN_CI = ("multi-paxos", "saga")
 
-@pytest.mark.parametrize("pattern", quick_first(1, sorted(catalogue().patterns, key=lambda name: name != "bully")))
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance)
+        for name in catalogue().patterns
+    ],
+)
 def test_every_pattern_passes_on_five_regions_with_its_defaults(simulate, pattern):
     run = simulate(FIVE_REGIONS, overrides=[f'system.pattern="{pattern}"'])
 
