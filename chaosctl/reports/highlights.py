@@ -93,6 +93,7 @@ def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | Non
     notes = [time_share_words(run, name)]
     if threshold is not None:
         notes.append(f"threshold{_scope_phrase(threshold)}: {format_bounds(threshold.min, threshold.max, unit)}")
+        notes.append(threshold.unanswered)
     if name == "availability" and not (threshold and _has_scope(threshold)):
         notes.append(_availability_note(run))
     if name == "longest-unavailability":
@@ -174,7 +175,8 @@ def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
         calm = "before" if "before" in latencies else "after"
         if calm in latencies and latencies.get("faults", 0) >= LATENCY_RISE * latencies[calm]:
             note = f"during faults; {calm} {format_rounded(latencies[calm], 'ms')}"
-            value = format_rounded(latencies["faults"], "ms")
+            is_lower_bound = measured["faults"] is not None and measured["faults"].is_lower_bound
+            value = (">= " if is_lower_bound else "") + format_rounded(latencies["faults"], "ms")
             yield Highlight(name, value, _with_warning(run, name, note), PHASE_LABELS["faults"])
             return
 

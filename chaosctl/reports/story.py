@@ -27,6 +27,7 @@ from chaosctl.reports.formatting import (
     CLIENT_KINDS,
     as_expected_note,
     first_paragraph,
+    format_bound,
     format_bounds,
     format_rounded,
     join_nonempty,
@@ -173,6 +174,7 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
         yield printable(f"{failed[0]}: {verdict.checks[failed[0]].why}")
     elif unmet:
         yield _unmet_threshold(run, unmet[0])
+        yield from (printable(evidence.text) for evidence in unmet[0].evidence)
     else:
         yield printable(verdict.why)
     names = [*failed, *(f"threshold {threshold.metric}" for threshold in unmet)]
@@ -182,10 +184,20 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
 
 def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
     unit = unit_of(run, threshold.metric)
-    value = "no value" if threshold.value is None else format_rounded(threshold.value, unit)
-    value = join_nonempty(" ", value, time_share_words(run, threshold.metric))
+    value = join_nonempty(" ", _missed_value(threshold, unit), time_share_words(run, threshold.metric))
     allowed = format_bounds(threshold.min, threshold.max, unit)
     return printable(f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}.")
+
+
+def _missed_value(threshold: ThresholdResult, unit: str) -> str:
+    """Return the value of a missed threshold, in words that cannot seem to meet it after rounding."""
+    if threshold.value is None:
+        return "no value"
+    rounded = format_rounded(threshold.value, unit)
+    for bound in (threshold.min, threshold.max):
+        if bound is not None and format_rounded(bound, unit) == rounded:
+            return f"{'more' if threshold.value > bound else 'less'} than {format_bound(bound, unit)}"
+    return f"at least {rounded}" if threshold.is_lower_bound else rounded
 
 
 def _pass_summary(verdict: VerdictDocument) -> str:

@@ -110,7 +110,9 @@ def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
         return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
     at_least = ">= " if threshold.is_lower_bound else ""
     value = join_nonempty(" ", format_metric(threshold.value, unit), time_share_words(run, threshold.metric))
-    return f"{at_least}{value}, {required} ({count_text(threshold.samples, 'sample')})"
+    basis = join_nonempty("; ", count_text(threshold.samples, "sample"), threshold.unanswered)
+    explanation = " ".join(evidence.text for evidence in threshold.evidence)
+    return printable(join_nonempty(". ", f"{at_least}{value}, {required} ({basis})", explanation))
 
 
 # The metrics table.

@@ -95,7 +95,7 @@ class StaleReads:
         """Return a share for each phase and side with reads."""
         all_reads = []
         reads_by_side: defaultdict[str, list[Observation]] = defaultdict(list)
-        for call, is_stale in chain(_value_reads(observed.recording), _stock_reads(observed.recording)):
+        for call, is_stale in checked_reads(observed.recording):
             read = Observation(call.invoked.time, is_hit=is_stale)
             all_reads.append(read)
             read_side = observed.phases.side_at(call.invoked.node, call.invoked.time)
@@ -242,6 +242,11 @@ def _lost_values(recording: Recording) -> Losses:
 class _CheckedRead(NamedTuple):
     call: Call
     is_stale: bool
+
+
+def checked_reads(recording: Recording) -> Iterator[_CheckedRead]:
+    """Yield each read that the metric `stale-reads` covers, and whether it was stale."""
+    return chain(_value_reads(recording), _stock_reads(recording))
 
 
 def _value_reads(recording: Recording) -> Iterator[_CheckedRead]:

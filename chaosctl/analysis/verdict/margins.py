@@ -58,7 +58,9 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
             low, high = value - harmed.time_ns / unit_ns, value + hidden.time_ns / unit_ns
             if isinstance(metric, LatencyP50):
                 # A delay that touches 3 % of the answers moves the median by at most 3 percentiles, however long it is.
-                selection = _slice_of(measured)
+                selection = slice_of(measured)
+                if measured.is_lower_bound:  # A short delay can make an operation time out.
+                    low = 0
                 low = max(low, latency_percentile_ms(recording, selection, metric.percent - 100 * harmed.share))
                 high = min(high, latency_percentile_ms(recording, selection, metric.percent + 100 * hidden.share))
             low /= stretch
@@ -125,8 +127,8 @@ def _share_within(spans: list[Span], measured: MeasuredValue, recording: Recordi
     demand = demand_of(recording)
     phase = demand.phases.spans(measured.phase)
     share = total_length_ns(intersect_spans(spans, phase)) / total_length_ns(phase) if phase else 1
-    if samples := demand.by_slice.get(_slice_of(measured)):
-        under_way_ns = _slowest_answer_ns(recording, _slice_of(measured))
+    if samples := demand.by_slice.get(slice_of(measured)):
+        under_way_ns = _slowest_answer_ns(recording, slice_of(measured))
         touched_weight = sum(
             sample.weight
             for sample in samples
@@ -142,7 +144,8 @@ def _slowest_answer_ns(recording: Recording, selection: Slice) -> int:
     return max((sample.call.elapsed_ns for sample in samples if sample.is_available(selection)), default=1)
 
 
-def _slice_of(measured: MeasuredValue) -> Slice:
+def slice_of(measured: MeasuredValue) -> Slice:
+    """Return the operations that a value covers."""
     return Slice(cast("PhaseName", measured.phase), measured.side, measured.f, measured.node, measured.region)
 
 

@@ -8,6 +8,7 @@ Its result is unknown in three cases:
 
 - The selection matches no value of the run, or several.
 - The run has only a lower bound, and a higher value would change the result. "At least 2 s" says nothing about max = 3.
+  So a latency whose percentile has timed out misses any `max` up to the timeout, and leaves a higher one unknown.
 - A busy machine disturbed the run by enough to explain the margin between value and threshold (see `margins.py`).
 """
 
@@ -21,9 +22,11 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue, RunMetri
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics import METRICS, load
 from chaosctl.analysis.verdict.machine import describe_disturbance
-from chaosctl.analysis.verdict.margins import idle_range
+from chaosctl.analysis.verdict.margins import idle_range, slice_of
+from chaosctl.analysis.verdict.missed_thresholds import explain_missed
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import SIDES, Threshold
+from chaosctl.support.text import plural
 
 
 def judge_thresholds(
@@ -33,6 +36,9 @@ def judge_thresholds(
     results = [_judge_threshold(threshold, metrics) for threshold in thresholds]
     disturbance = describe_disturbance(recording)
     for threshold, judged in zip(thresholds, results, strict=True):
+        if judged.result == Verdict.FAIL:
+            [measured] = _select_type(threshold, _select_slice(threshold, metrics))
+            judged.evidence = explain_missed(judged, slice_of(measured), recording)
         if disturbance and _machine_may_explain(threshold, judged, metrics, recording):
             judged.is_suspected = judged.result == Verdict.FAIL  # It may still be a real failure.
             judged.result = Verdict.UNKNOWN
@@ -92,8 +98,13 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
 
     unit = metrics[threshold.metric].unit
     judged.is_lower_bound = measured.is_lower_bound
+    judged.unanswered = _unanswered_text(measured)
     if judged.is_lower_bound and not _is_conclusive(threshold, judged.value):
         judged.why = f"At least {_amount(judged.value, unit)}: the run shows only a lower bound."
+        if judged.unanswered:
+            judged.why = f"At least {_amount(judged.value, unit)}, but it may be more: {judged.unanswered}."
+        if "timed_out" in measured.extra:
+            judged.why += " To measure it, raise `timeout` in [workload]."
         return judged
     judged.result, why = _compare(threshold, judged.value, unit)
     judged.why = f">= {why}" if judged.is_lower_bound else why
@@ -137,6 +148,17 @@ def _why_no_value(threshold: Threshold) -> str:
     }
     selection = ", ".join(f"{key} = {value}" for key, value in selectors.items() if value)
     return f"The run has no value for {selection or 'this metric'}."
+
+
+def _unanswered_text(measured: MeasuredValue) -> str:
+    """Return how a latency has counted the operations without an answer, or "" if there were none."""
+    phrases = {
+        "timed_out": "timed out, which counts as slower than the timeout",
+        "slow_errors": "waited long for an error, which counts as slower than that wait",
+        "left_out": "failed at once or went unsent, which leaves no latency to count",
+    }
+    counts = {phrase: measured.extra.get(key) for key, phrase in phrases.items()}
+    return "; ".join(f"{count} {plural(count, 'operation')} {phrase}" for phrase, count in counts.items() if count)
 
 
 def _is_conclusive(threshold: Threshold, lower_bound: float) -> bool:

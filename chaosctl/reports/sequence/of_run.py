@@ -23,7 +23,7 @@ from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
 from chaosctl.reports.sequence.plot import Plot
 from chaosctl.reports.sequence.request import diagram_of_request
-from chaosctl.reports.sequence.scene import Scene, choose_scene
+from chaosctl.reports.sequence.scene import Scene, choose_scene, scene_of_operations
 from chaosctl.reports.sequence.steps import Note, Rank, Step
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent
 from chaosctl.reports.story import failed_checks
@@ -34,11 +34,19 @@ MAX_NODES = 7
 
 
 def diagram_of(run: StoredRun) -> Diagram | None:
-    """Return the diagram of the first failed check, or else of the first fault. None if there is nothing to draw."""
-    name, failed = next(iter(failed_checks(run).items()), ("", None))
+    """Return the diagram of the first failed check or missed threshold, or else of the first fault.
+
+    Return None if there is nothing to draw.
+    """
+    checks = failed_checks(run)
+    name, failed = next(iter((checks or _missed_thresholds(run)).items()), ("", None))
     try:
-        flow = first_request(run.recording, failed)
-        diagram = diagram_of_request(flow) if flow else _diagram_of_nodes(run.recording, failed)
+        if flow := first_request(run.recording, failed):
+            diagram = diagram_of_request(flow)
+        elif failed and not checks:
+            diagram = _diagram_of_nodes(run.recording, scene_of_operations(run.recording, failed))
+        else:
+            diagram = _diagram_of_nodes(run.recording, choose_scene(run.recording, failed))
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
         run.recording.notes.append(str(error.diagnostics[0].what))
         return None
@@ -55,8 +63,16 @@ def diagram_of(run: StoredRun) -> Diagram | None:
     return replace(diagram, steps=[*diagram.steps, violation])
 
 
-def _diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagram:
-    scene = choose_scene(recording, failed)
+def _missed_thresholds(run: StoredRun) -> dict[str, CheckResult]:
+    """Return the first missed threshold in the form of a failed check, if operations explain it."""
+    thresholds = run.verdict.thresholds if run.verdict else []
+    missed = next((threshold for threshold in thresholds if threshold.result == "fail"), None)
+    if missed is None or not missed.evidence:
+        return {}
+    return {missed.metric: CheckResult(missed.result, missed.evidence[0].text, missed.evidence)}
+
+
+def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:
     partition = next((fault for fault in scene.faults if len(fault.row.groups) == 2), None)
     far_side = partition.row.groups[1] if partition else ()
 

@@ -93,6 +93,7 @@ class Scene:
     """They are shown wherever they lie. The scene of a failure has none: its rows are for the evidence."""
     shows_each_fault: bool = False
     """Whether even a fault of single messages gets a row of its own."""
+    has_background: bool = True
 
     @cached_property
     def messages(self) -> list[Sent]:
@@ -103,7 +104,7 @@ class Scene:
         return [entry for entry in self.entries if isinstance(entry, Emitted)]
 
     def spans(self, time_ns: int) -> bool:
-        return self.start_ns <= time_ns <= self.end_ns
+        return self.has_background and self.start_ns <= time_ns <= self.end_ns
 
     @cached_property
     def actions(self) -> set[Action]:
@@ -220,6 +221,17 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     threads += [index for index, call in calls.items() if not call.invoked.final]
     end_ns = scene.end_ns if failed or scene.faults else max((call.ended_ns for call in chosen), default=MARGIN_NS)
     return replace(scene, end_ns=end_ns, calls=calls, threads=frozenset(threads))
+
+
+def scene_of_operations(recording: Recording, missed: CheckResult) -> Scene:
+    """Return the scene of a missed threshold: one operation that missed it, with its causes and its fault.
+
+    It has no background, because an election that merely happened at the same time would seem to be the cause.
+    """
+    cited = [finding for finding in missed.evidence if finding.operations]
+    scene = scene_of_failure(recording, CheckResult(missed.result, evidence=cited[:1]))
+    scene = _with_logs(recording, scene, early=())
+    return replace(scene, threads=frozenset(scene.calls), has_background=False)
 
 
 def _with_logs(recording: Recording, scene: Scene, early: Sequence[Call]) -> Scene:

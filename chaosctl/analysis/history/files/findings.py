@@ -169,6 +169,10 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     is_lower_bound: bool = False
     samples: int = 0
     why: str = ""
+    unanswered: str = ""
+    """For a latency: how the operations without an answer were counted, if there were any."""
+    evidence: list[Evidence] = []
+    """If operations missed the threshold: how many, and then a sentence for each way in which they ended."""
     is_suspected: bool = False
     """The threshold was missed, but a busy machine may be to blame."""
     disturbance: str = ""

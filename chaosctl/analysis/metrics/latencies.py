@@ -1,0 +1,130 @@
+"""Percentiles of latency that operations without an answer cannot flatter.
+
+A failed operation has no latency. But if only answers counted, a system would look faster for each slow request that it
+drops: with a quarter of all operations timing out, the 99th percentile of the others may well be 20 ms. So a failure
+for which the client had to wait counts with that time, as a lower bound. Statistics calls this a censored observation.
+
+- An operation that *timed out* always counts, as slower than the timeout.
+- An error counts if it was slow (`SLOW_FACTOR` times the median answer), and came later than the percentile of the
+  answers. So it can only raise that percentile.
+- A quicker error, such as a broken connection, is *left out*. It lowers `availability`, and says nothing about latency.
+- An operation that was never sent counts like an error. But chaosctl holds operations back when a node does not
+  answer, so they might all have timed out. If they are enough to decide a percentile, it is only a lower bound.
+
+Percentiles are by nearest rank and weighted (see `demand.py`), so each is a time that some client has waited.
+"""
+
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from itertools import accumulate
+from math import inf
+from typing import NamedTuple, Self
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.history.spans import Span
+from chaosctl.analysis.metrics.demand import SLOW_FACTOR, Sample, Slice, demand_of
+
+
+class Percentile(NamedTuple):
+    """One percentile of a slice, and what it rests on."""
+
+    latency_ns: float
+    is_lower_bound: bool
+    samples: int
+    counted: list[Call]
+    """The operations without an answer that count with the time for which their clients waited."""
+    left_out: list[Call]
+    """The other operations without an answer."""
+
+
+class Latencies:
+    """The distribution of one slice. `cut_off` has the waits of the answers that only chaosctl's repair let through."""
+
+    def __init__(self, samples: Sequence[Sample], cut_off: set[Span]) -> None:
+        answers = [sample for sample in samples if sample.call.is_answered]
+        self._answers = _Distribution.of(answers)
+        self._failures = [sample for sample in samples if not sample.call.is_answered]
+        repaired = [sample.call for sample in answers if _span_of(sample.call) in cut_off] if cut_off else []
+        self._shortest_cut_off_ns = min((call.latency_ns for call in repaired), default=inf)
+
+    def percentile(self, percent: float) -> Percentile | None:
+        """Return a percentile above 0 and up to 100, or None if no operation was answered or timed out."""
+        answers = self._answers
+        slow_ns = max(_percentile([answers], percent), SLOW_FACTOR * _percentile([answers], 50))
+        counted = [each for each in self._failures if each.call.has_timed_out or each.call.latency_ns > slow_ns]
+        waits = _Distribution.of(counted)
+        latency_ns = _percentile([answers, waits], percent)
+        if latency_ns == inf:
+            return None
+
+        counted_calls = _calls_by_index(counted)
+        left_out = [sample for sample in self._failures if sample.call.invoked.index not in counted_calls]
+        unsent_weight = sum(sample.weight for sample in left_out if sample.call.error == NOT_SENT)
+        known_weight = answers.weight_up_to(inf)
+        may_be_unsent = 100 * known_weight < percent * (known_weight + waits.weight_up_to(inf) + unsent_weight)
+        is_censored = waits.weight_up_to(latency_ns) > 0 or latency_ns >= self._shortest_cut_off_ns
+        return Percentile(
+            latency_ns,
+            is_lower_bound=is_censored or may_be_unsent,
+            samples=len(answers.sorted_ns) + len(counted),
+            counted=list(counted_calls.values()),
+            left_out=list(_calls_by_index(left_out).values()),
+        )
+
+
+@cached_per_recording
+def latencies_by_slice(recording: Recording) -> dict[Slice, Latencies]:
+    """Return the distribution of each slice in which an operation was due."""
+    demand = demand_of(recording)
+    waits = [_span_of(call) for call in demand.calls if call.is_answered and demand.is_affected(call)]
+    cut_off = set(demand.phases.cut_off_by_repair(waits))
+    return {selection: Latencies(samples, cut_off) for selection, samples in demand.by_slice.items()}
+
+
+def waited_ns(call: Call) -> int:
+    """Return the latency of an answer, or the least that a failure would have had. After a timeout, that exceeds it."""
+    return max(call.latency_ns, call.deadline_ns - call.due_ns + 1) if call.has_timed_out else call.latency_ns
+
+
+class _Distribution(NamedTuple):
+    """`cumulative_weights[i]` is the weight of all samples up to `sorted_ns[i]`."""
+
+    sorted_ns: Sequence[float]
+    cumulative_weights: Sequence[float]
+
+    @classmethod
+    def of(cls, samples: Sequence[Sample]) -> Self:
+        ordered = sorted((waited_ns(sample.call), sample.weight) for sample in samples)
+        # Each operation is in many slices, and an array takes a fifth of the memory of a list.
+        return cls(array("d", (time_ns for time_ns, _ in ordered)), array("d", accumulate(w for _, w in ordered)))
+
+    def weight_up_to(self, time_ns: float) -> float:
+        count = bisect_right(self.sorted_ns, time_ns)
+        return self.cumulative_weights[count - 1] if count else 0
+
+
+def _percentile(parts: Sequence[_Distribution], percent: float) -> float:
+    """Return the percentile of several distributions together, or infinity if all are empty."""
+
+    def weight_up_to(time_ns: float) -> float:
+        return sum(part.weight_up_to(time_ns) for part in parts)
+
+    needed_weight = percent * weight_up_to(inf) / 100
+    lowest_ns = inf
+    for part in parts:
+        rank = bisect_left(part.sorted_ns, needed_weight, key=weight_up_to)
+        if rank < len(part.sorted_ns):
+            lowest_ns = min(lowest_ns, part.sorted_ns[rank])
+    return lowest_ns
+
+
+def _calls_by_index(samples: Sequence[Sample]) -> dict[int, Call]:
+    """Return each operation once, although it may have several samples."""
+    return {sample.call.invoked.index: sample.call for sample in samples}
+
+
+def _span_of(call: Call) -> Span:
+    return call.due_ns, call.ended_ns

@@ -1,0 +1,217 @@
+"""Explains a missed threshold by the operations that missed it: whose they were, whom they asked, when, and the error.
+
+    40 of 200 operations got no answer in time, only at clients of n2.
+    38 timed out: clients of n2 asked n2, which was down, from 1.020 s to 2.920 s.
+    2 failed with "connection-broken": clients of n2 asked n2 at 0.990 s.
+
+The most striking event of a run, such as an election, is often not the cause. Here it made no operation fail.
+
+A metric that does not count operations, such as `elections`, gets no such evidence. Neither does a threshold that was
+missed because the system did too well, as when an experiment demands an outage that did not happen.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Sequence
+from typing import NamedTuple
+
+from chaosctl.analysis.checks.evidence import at_time, count_text
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.files.findings import Evidence, ThresholdResult
+from chaosctl.analysis.history.phases import AFTER, ALL, FaultPeriod
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.metrics import load
+from chaosctl.analysis.metrics.clients import LatencyP50
+from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
+from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
+from chaosctl.analysis.metrics.latencies import latencies_by_slice, waited_ns
+from chaosctl.analysis.metrics.metric import Observed
+from chaosctl.analysis.metrics.outages import outages_by_slice
+from chaosctl.support.units import NS_PER_MS
+
+MAX_GROUPS = 3
+"""Ways of ending that get a sentence each."""
+
+MAX_NAMES = 5
+"""A sentence counts the nodes if there are more than this."""
+
+STATE_BY_FAULT = {"crash": "down", "pause": "paused"}
+
+
+class _Missed(NamedTuple):
+    """The operations that missed a threshold, and the start of a sentence about them."""
+
+    calls: list[Call]
+    claim: str
+
+
+def explain_missed(threshold: ThresholdResult, selection: Slice, recording: Recording) -> list[Evidence]:
+    """Return a summary, and then a sentence for each way in which the operations ended, the most frequent first."""
+    find = _FINDERS.get(threshold.metric)
+    missed = find(threshold, selection, recording) if find else None
+    if missed is None or not missed.calls:
+        return []
+
+    demand = demand_of(recording)
+    homes = {call.home for call in missed.calls}
+    has_other_clients = not selection.node and any(route.node not in homes for route in demand.calls_by_route)
+    only = f", only at clients of {_names(homes)}" if has_other_clients else ""
+
+    by_ending: defaultdict[str, list[Call]] = defaultdict(list)
+    for call in sorted(missed.calls, key=lambda call: call.due_ns):
+        by_ending[_ending(call, demand)].append(call)
+    endings = sorted(by_ending, key=lambda ending: -len(by_ending[ending]))
+    groups = [_describe_group(ending, by_ending[ending], demand) for ending in endings[:MAX_GROUPS]]
+    return [Evidence(f"{missed.claim}{only}."), *groups]
+
+
+# Which operations missed it.
+
+
+def _unserved(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
+    if _is_too_high(threshold):
+        return None
+    samples = demand_of(recording).by_slice.get(selection, [])
+    calls = _distinct([sample.call for sample in samples if not sample.is_available(selection)])
+    return _Missed(calls, f"{_share(calls, selection, recording)} got no answer in time")
+
+
+def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
+    metric = load(threshold.metric)
+    assert isinstance(metric, LatencyP50), "only a percentile has slow operations"
+    percentile = latencies_by_slice(recording)[selection].percentile(metric.percent)
+    if percentile is None or threshold.max is None or not _is_too_high(threshold):
+        return None
+    answers = [sample.call for sample in demand_of(recording).by_slice[selection] if sample.call.is_answered]
+    calls = [call for call in _distinct(answers) + percentile.counted if waited_ns(call) > threshold.max * NS_PER_MS]
+    return _Missed(calls, f"{_share(calls, selection, recording)} took longer than {threshold.max:g} ms")
+
+
+def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
+    """Too many operations ended in one way, or too few succeeded."""
+    if not _is_too_high(threshold):
+        return _unserved(threshold, selection, recording) if threshold.type == "ok" else None
+    demand = demand_of(recording)
+    # Unlike a share, the count for the whole run includes the grace period.
+    slices = [selection, selection._replace(phase=AFTER)] if selection.phase == ALL else [selection]
+    due = _distinct([sample.call for each in slices for sample in demand.by_slice.get(each, [])])
+    calls = [call for call in due if demand.result_of(call) == threshold.type]
+    return _Missed(calls, f'{len(calls)} of {count_text(len(due), "operation")} ended as "{threshold.type}"')
+
+
+def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
+    demand = demand_of(recording)
+    outages = outages_by_slice(demand)[selection._replace(phase=ALL)]
+    if selection.phase != ALL:
+        outages = [part for outage in outages for part in outage.within(demand.phases.spans(selection.phase))]
+    if not outages or not _is_too_high(threshold):
+        return None
+    longest = max(outages, key=lambda outage: outage.seconds)
+    calls = [call for call in longest.calls if call.due_ns <= longest.end_ns and longest.start_ns <= call.ended_ns]
+    return _Missed(calls, f"In the longest outage, {count_text(len(calls), f'{longest.f} operation')} went unserved")
+
+
+def _after_faults(threshold: ThresholdResult, _selection: Slice, recording: Recording) -> _Missed | None:
+    if not _is_too_high(threshold):
+        return None
+    demand = demand_of(recording)
+    later = _distinct([sample.call for sample in demand.samples if sample.phase == AFTER])
+    calls = [call for call in later if demand.is_affected(call) and demand.phases.phase_at(call.due_ns) == AFTER]
+    return _Missed(calls, f"After the end of a fault, {count_text(len(calls), 'operation')} still failed or hung")
+
+
+def _stale(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
+    observed = Observed(recording)
+    calls = []
+    for call, is_stale in checked_reads(recording):
+        is_on_side = selection.side in ("", observed.phases.side_at(call.invoked.node, call.invoked.time))
+        if is_stale and is_on_side and selection.phase in observed.phases_at(call.invoked.time):
+            calls.append(call)
+    claim = f"{len(calls)} of {count_text(threshold.samples, 'read')} missed an acknowledged write"
+    return _Missed(calls, claim) if _is_too_high(threshold) else None
+
+
+def _lost(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
+    phases = demand_of(recording).phases
+    writes = lost_writes(recording).writes
+    indexes = {write.row_index for write in writes if selection.phase in (ALL, phases.phase_at(write.time_ns))}
+    calls = [call for call in calls_of(recording) if any(row.index in indexes for row in call.rows)]
+    claim = f"The system lost what {count_text(len(calls), 'operation')} had written"
+    return _Missed(calls, claim) if _is_too_high(threshold) else None
+
+
+_FINDERS: dict[str, Callable[[ThresholdResult, Slice, Recording], _Missed | None]] = {
+    "availability": _unserved,
+    "throughput": _unserved,
+    "latency-p50": _slow,
+    "latency-p95": _slow,
+    "latency-p99": _slow,
+    "latency-max": _slow,
+    "operations": _of_type,
+    "longest-unavailability": _of_longest_outage,
+    "recovery-time": _after_faults,
+    "stale-reads": _stale,
+    "lost-writes": _lost,
+}
+
+
+def _is_too_high(threshold: ThresholdResult) -> bool:
+    return threshold.value is not None and threshold.max is not None and threshold.value > threshold.max
+
+
+def _distinct(calls: Sequence[Call]) -> list[Call]:
+    return list({call.invoked.index: call for call in calls}.values())
+
+
+def _share(calls: Sequence[Call], selection: Slice, recording: Recording) -> str:
+    due = _distinct([sample.call for sample in demand_of(recording).by_slice.get(selection, [])])
+    return f"{len(calls)} of {count_text(len(due), 'operation')}"
+
+
+# What they have in common.
+
+
+def _ending(call: Call, demand: Demand) -> str:
+    """Return how an operation ended, in words that fit one operation as well as several."""
+    if call.error == NOT_SENT:
+        return f"never left the client ({(call.last.error or [''])[-1]})"
+    if call.has_timed_out:
+        return "timed out"
+    result = demand.result_of(call)
+    if result in ("fail", "info", "refused") and call.error:
+        return f'failed with "{call.error}"'
+    when = {"after-fault": " only after the fault", "late": " after the timeout"}.get(result, "")
+    return f"got an answer{when}"
+
+
+def _describe_group(ending: str, calls: Sequence[Call], demand: Demand) -> Evidence:
+    """Describe operations that ended alike, in the order in which they were due. It cites the middle one."""
+    homes = {call.home for call in calls}
+    asked = {node for call in calls for node in call.nodes}
+    is_each_at_home = all(call.nodes == {call.home} for call in calls)
+    whom = "their own nodes" if len(homes) > 1 and is_each_at_home else _names(asked)
+    states = {_state_of_asked_node(call, demand.phases.faults) for call in calls}
+    if len(states) == 1 and (state := states.pop()):
+        whom += f", which {'was' if len(asked) == 1 else 'were'} {state},"
+
+    first, last = at_time(calls[0].due_ns), at_time(calls[-1].due_ns)
+    when = first if first == last else f"from {first.removeprefix('at ')} to {last.removeprefix('at ')}"
+    if calls[0].is_answered:
+        ending += f", in up to {max(call.latency_ns for call in calls) / NS_PER_MS:.0f} ms"
+    verb = "were to ask" if calls[0].error == NOT_SENT else "asked"
+    text = f"{len(calls)} {ending}: clients of {_names(homes)} {verb} {whom} {when}."
+    typical = calls[len(calls) // 2]  # The first is often a special case, which the fault caught under way.
+    return Evidence(text, operations=(typical.invoked.index,))
+
+
+def _state_of_asked_node(call: Call, faults: Sequence[FaultPeriod]) -> str:
+    """Return "down" or "paused" if the node was so at some time while the client waited for it, and otherwise ""."""
+    for fault in faults:
+        overlaps = fault.start_ns <= call.ended_ns and call.invoked.time < fault.end_ns
+        if overlaps and call.last.node in fault.row.targets and fault.row.kind in STATE_BY_FAULT:
+            return STATE_BY_FAULT[fault.row.kind]
+    return ""
+
+
+def _names(nodes: Collection[str]) -> str:
+    return f"{len(nodes)} nodes" if len(nodes) > MAX_NAMES else ", ".join(sorted(nodes))
