@@ -38,6 +38,9 @@ MAX_LOCAL_ROUND_TRIP_S = 0.02
 MAX_CLIENT_ROUND_TRIP_S = 0.25
 """The default timeout of clients leaves this much time for the way to their node and back."""
 
+ROUND_TRIPS_PER_OPERATION = 4
+"""A client's timeout should cover this many: to its node, on to the leader, and two phases of the protocol."""
+
 TIMEOUTS_IN_A_ROW = 2
 """How often each timeout may expire until a system serves again. An election may fail once, if two nodes compete."""
 
@@ -170,7 +173,15 @@ class Timeouts:
         names = " and ".join(f'{option.key} = "{duration_text(option.value_s)}"' for option in hopeless)
         verb = "expires" if len(hopeless) == 1 else "expire"
         victims = "Elections and requests" if self._has_elections else "Requests"
-        return f"{names} {verb} within {self._text(self._round_trip)}. {victims} that need so slow a link may fail."
+        problem = f"{names} {verb} within {self._text(self._round_trip)}."
+        return f"{problem} {victims} that need so slow a link may fail. `chaosctl validate` suggests values."
+
+    def server_warning(self, failure_timeout_s: float) -> str:
+        """Return the `warning` for a real server whose nodes give up on each other after this time."""
+        if failure_timeout_s > self._round_trip.seconds:
+            return ""
+        timeout = f"The server's timeout of {duration_text(failure_timeout_s)}"
+        return f"{timeout} expires within {self._text(self._round_trip)}. Elections that need so slow a link may fail."
 
     def notes(self) -> Iterator[str]:
         """Yield what a user should know before a run: grown defaults, and times that are too short or too long."""
@@ -187,11 +198,14 @@ class Timeouts:
 
     def _is_too_short(self, setting: _Setting) -> bool:
         """Return whether a timeout may expire although nothing has failed."""
-        if setting is self._client_timeout and self._expires_first(setting, self._client_round_trip):
-            return True
-        # Many timeouts must cover several round trips, and only their default tells how many.
-        is_far_below_default = setting.is_timeout and self.factor > 1 and setting.value_s < setting.default_s / 2
-        return is_far_below_default or self._expires_first(setting, self._slowest_type)
+        if setting is self._client_timeout:
+            if self._expires_first(setting, self._client_round_trip):
+                return True
+            needed_s = ROUND_TRIPS_PER_OPERATION * self._round_trip.seconds
+        else:  # Many timeouts must cover several round trips, and only their default tells how many.
+            needed_s = setting.default_s / 2
+        is_below_need = setting.is_timeout and self.factor > 1 and setting.value_s < needed_s
+        return is_below_need or self._expires_first(setting, self._slowest_type)
 
     def _timeout_advice(self) -> str:
         """Say which timeouts to set to which values, if one of them is too short."""

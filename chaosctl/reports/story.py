@@ -135,8 +135,9 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         yield printable(overload)
     yield from map(printable, likely_causes(run))
     info = run.recording.info
-    if info.timeout_warning and info.timeout_advice not in verdict.why:
-        yield printable(f"{info.timeout_warning} `chaosctl validate` suggests values.")
+    is_explained = bool(info.short_timeouts and info.timeout_advice) and info.timeout_advice in verdict.why
+    if info.timeout_warning and not is_explained:
+        yield printable(info.timeout_warning)
 
     # A run is disturbed if a busy machine changed its timing. The reader must learn that, but only once.
     is_mentioned = verdict.why_cites_disturbance or verdict.disturbance in verdict.reasons[:MAX_REASONS]

@@ -164,6 +164,7 @@ def test_regions_survive_in_a_saved_experiment():
         ('network.round_trips.us.us="2ms"', "is within one region"),
         ('network.round_trips.us.asai="2ms"', 'Did you mean "asia"'),
         ("network.round_trips.us.eu=80", "network.round_trips.us.eu"),
+        ('network.round_trips.us-eu="80ms"', "needs two regions with a dot"),
         ("network.regions={}", "needs network.regions"),
         ('network.regions.asia=["n4"]', 'unknown node "n4"'),
         ('network.regions.asia=["n1"]', '"n1" is already in the region eu'),
@@ -210,3 +211,12 @@ def test_every_pattern_passes_on_five_regions_with_its_defaults(simulate, patter
     run = simulate(FIVE_REGIONS, overrides=[f'system.pattern="{pattern}"'])
 
     assert run.verdict == "pass", run.why
+
+
+@pytest.mark.parametrize(("settings", "is_warned"), [("", False), ("election-timeout = 200", True)])
+def test_a_real_server_gets_a_warning_if_its_elections_cannot_succeed_in_time(settings, is_warned):
+    plan = plan_of(FIVE_REGIONS, overrides=[f'system.service={{ kind = "etcd", settings = {{ {settings} }} }}'])
+    warning = plan.describe_run(load_end_ns=1, end_ns=2, is_simulated=False).timeout_warning
+
+    assert ("200ms expires within a round trip of 300 ms between n4 (asia) and n5 (brazil)" in warning) is is_warned
+    assert bool(warning) is is_warned

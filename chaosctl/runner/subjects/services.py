@@ -45,6 +45,11 @@ class ServicesSubject(Subject):
         server = self.experiment.system.tested_server
         return load_system(server.kind) if server and server.kind else System
 
+    @property
+    def _failure_timeout_s(self) -> float:
+        server = self.experiment.system.tested_server
+        return self.system_class.failure_timeout_with(server.settings if server else {})
+
     # Defaults.
 
     def make_workload(self, workload_class: type[Workload]) -> Workload:
@@ -73,7 +78,7 @@ class ServicesSubject(Subject):
             progress.warn(UNGUARDED.template)
 
     def node_timeouts(self) -> list[TimeLimit]:
-        return [TimeLimit(self.system_class.failure_timeout_s, "")]
+        return [TimeLimit(self._failure_timeout_s, "")]
 
     def check_machine(self) -> None:
         experiment = self.experiment
@@ -113,8 +118,15 @@ class ServicesSubject(Subject):
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
         servers = self.experiment.system.servers()
         shares_database = any(not load_system(kind).is_broker for kind in servers.values())
+        has_elections = self.system_class.has_leader() and len(self.nodes) > 1
+        warning = self.timeouts.server_warning(self._failure_timeout_s) if has_elections else ""
         return replace(
-            info, sees_messages=False, repairs_loss=True, server_nodes=tuple(servers), shares_database=shares_database
+            info,
+            timeout_warning=warning,
+            sees_messages=False,
+            repairs_loss=True,
+            server_nodes=tuple(servers),
+            shares_database=shares_database,
         )
 
     def versions(self) -> dict[str, str]:

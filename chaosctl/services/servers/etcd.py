@@ -8,6 +8,7 @@ K. Kingsbury, "Jepsen: etcd 3.4.3" (2020): keys are linearizable, and serializab
 
 import json
 from base64 import b64decode, b64encode
+from collections.abc import Mapping
 from http import HTTPStatus
 from http.client import HTTPConnection
 from typing import Any, ClassVar
@@ -47,6 +48,11 @@ class Etcd(System):
     fixed_settings: ClassVar[dict[str, str]] = {"data_dir": "", "listen_client_urls": "", "listen_peer_urls": ""}
     _was_leader = False
     """Whether this member led when `term_led` was last called."""
+
+    @classmethod
+    def failure_timeout_with(cls, settings: Mapping[str, Any]) -> float:
+        milliseconds = str(settings.get("election-timeout", ""))
+        return int(milliseconds) / 1000 if milliseconds.isdecimal() else cls.failure_timeout_s
 
     def start(self) -> list[list[str]]:
         """Return the command of a member. All members know each other from the start."""

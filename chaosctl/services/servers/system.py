@@ -246,6 +246,11 @@ class System:
     # What chaosctl asks before a run.
 
     @classmethod
+    def failure_timeout_with(cls, settings: Mapping[str, Any]) -> float:  # noqa: ARG003 - for subclasses.
+        """Return `failure_timeout_s` for the `settings` of an experiment. Override it if one of them changes that."""
+        return cls.failure_timeout_s
+
+    @classmethod
     def has_leader(cls) -> bool:
         """Return whether the class implements `term_led`."""
         return cls.term_led is not System.term_led
