@@ -59,6 +59,15 @@ def describe_with_times(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns
     return describe_fault(fault.row, all_nodes) + _time_phrase(fault, run_end_ns)
 
 
+def describe_ineffective(row: FaultRow, all_nodes: Sequence[str]) -> str:
+    """Describe a fault that had no effect. If it was for one link, name that: two followers may never talk."""
+    has_both_ends = "from" in row.details and "to" in row.details
+    if not has_both_ends:
+        return f'fault "{row.name}" starts, but affects nothing'
+    link = f" between {name_nodes(row.targets)}" if row.kind == "partition" else _link_phrase(row, all_nodes, NO_ROLES)
+    return f'fault "{row.name}" starts, but hits no message{link}'
+
+
 def list_active_faults(active: Sequence[FaultPeriod], all_nodes: Sequence[str], run_end_ns: int) -> str:
     """Return the name, nodes and times of the last few of these faults, on one line."""
     if not active:

@@ -13,7 +13,7 @@ from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.toml.schema import schema
-from chaosctl.reports.fault_text import describe_fault
+from chaosctl.reports.fault_text import describe_fault, describe_ineffective
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink.single_faults import with_single_faults
 from chaosctl.support.errors import BadInput
@@ -85,6 +85,11 @@ def test_a_link_blocks_both_directions_between_two_nodes_and_nothing_else():
     assert {link for link in permutations(NODES, 2) if run.send(*link).dropped} == {("n2", "n4"), ("n4", "n2")}
     assert describe_fault(run.row("applied"), NODES) == "A partition blocks the link between n2 and n4"
     assert {len(row.cuts) for row in occurrences({"kind": "partition", "shape": "link"})} == {2}
+
+
+def test_a_fault_that_hit_no_message_names_the_link_that_it_drew():
+    row = FakeRun({"kind": "loss", "from": "n2", "to": {"random": "manager"}, "at": "1s"}).end().row("applied")
+    assert describe_ineffective(row, NODES) == 'fault "loss" starts, but hits no message from n2 to n1'
 
 
 def test_a_delay_without_an_amount_holds_messages_for_its_duration():

@@ -117,7 +117,7 @@ class Files:
         for start in starts:
             end, kind = ends[start["occurrence"]], start["kind"]
             if not end.get("touched"):
-                yield start["time"], f'"{start["name"]}" starts, but affects nothing'
+                yield start["time"], f'"{start["name"]}" starts, but '
             elif start.get("details", {}).get("match", {}).get("count"):
                 messages = self.rows("messages.jsonl.gz")
                 hit = next(row["id"] for row in messages if start["occurrence"] in row.get("faults", ()))
