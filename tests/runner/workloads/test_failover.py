@@ -84,6 +84,17 @@ def test_a_paused_node_has_recent_requests_when_it_resumes(simulate):
     assert Counter(call.invoked.node for call in waiting)["n2"] >= 4
 
 
+def test_clients_find_a_node_that_recovers_while_no_other_works(simulate):
+    """All clients are beside n1, which stays down. n2 and n3 are silent until they resume at 4 s."""
+    regions = 'network={ regions = { a = ["n1"], b = ["n2", "n3"] }, round_trips.a.b = "4ms" }'
+    pause = '{ kind = "pause", target = "b", at = "1s", duration = "3s" }'
+    loss = '{ kind = "loss", from = "b", to = "clients", probability = 1.0, at = "4s", duration = "200ms" }'
+    schedule = f'faults=[{{ kind = "crash", target = "n1", at = "1s" }}, {pause}, {loss}]'
+    run = simulate(RAFT, overrides=["system.pattern=eventual", regions, 'workload.regions=["a"]', schedule])
+    late = [call for call in workload_calls(run.finished.recording) if 5 < call.due_ns / NS_PER_S < 6]
+    assert all(call.is_in_time for call in late)
+
+
 def test_probes_take_no_client_from_the_load(simulate):
     few_clients = ["workload.clients=3", "workload.max_clients=3", "workload.rate=15"]
     run = simulate(RAFT, overrides=[*few_clients, faults('kind = "pause", target = "follower"')])
