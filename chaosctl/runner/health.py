@@ -23,7 +23,7 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import OutageSymptom, UnservedOperation
-from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.history.records import NO_REPLY_ERRORS, Operation
 from chaosctl.runner.workloads.workload import Invocation, Key, Workload
 
 MIN_ANSWERS = 2
@@ -36,9 +36,6 @@ MAX_MISSED_ROUNDS = 10
 """A route is given up if the workload produced no operation for it in this many rounds of probing."""
 
 ANY_NODE = "*"
-
-NO_REPLY_ERRORS = frozenset({"net-timeout", "connection-refused", "connection-broken"})
-"""Failures in which the node sent nothing back. With any other error, the node is up and has rejected the operation."""
 
 
 class Serving(Enum):

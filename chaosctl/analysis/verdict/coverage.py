@@ -35,7 +35,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NOT_SENT, FaultRow
+from chaosctl.analysis.history.records import NO_REPLY_ERRORS, NOT_SENT, FaultRow
 from chaosctl.analysis.history.trials import WarmedUp
 from chaosctl.analysis.verdict.advice import (
     advice_for_more_operations,
@@ -260,7 +260,7 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
     error = tries[0].error
     if len(tries) < MIN_TRIES and error != "not-supported":
         return advice_for_more_operations(recording, f)
-    if error == "net-timeout":
+    if error in NO_REPLY_ERRORS:
         return advice_on_failures(recording, tries)
     return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
 

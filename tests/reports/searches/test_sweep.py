@@ -31,6 +31,7 @@ ALL_PASSED = {
     "broken": [],
     "died": {},
     "is_closed_loop": False,
+    "client_kind": "failover",
     "faults": {"crash": 6000},
     "leader_changes": 4000,
     "never_occurred": {},
@@ -98,7 +99,8 @@ def test_headline_has_the_worst_verdict(changes, word):
 def test_system_and_median_run_are_shown():
     lines = render_with().splitlines()
     assert lines[2] == (
-        "  Tested: raft (broken variant forgets), 3 nodes, simulation, seeds from 0, 200.0 seeds per second"
+        "  Tested: raft (broken variant forgets), 3 nodes, clients that fail over, simulation, seeds from 0, "
+        "200.0 seeds per second"
     )
     assert lines[3:5] == ["  Faults that had an effect: crash 6,000", "  Changes of leader: 4,000"]
 
