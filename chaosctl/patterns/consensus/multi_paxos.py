@@ -159,6 +159,14 @@ LEADER: State = "leader"
 TIMER_MARGIN_S = 0.001
 """The election timer sleeps this much longer, so that rounding cannot wake it just before its deadline."""
 
+BACKOFF_WINDOW = 15
+"""A node remembers each new leader for this many of the longest election timeouts."""
+
+USUAL_LEADER_COUNT = 3
+"""For each further leader that a node remembers, its election timeout doubles."""
+
+MAX_BACKOFF_FACTOR = 4
+
 
 class OpenSlot(NamedTuple):
     """A command that the leader has proposed and that is not chosen yet, and the acceptors that have accepted it."""
@@ -187,20 +195,29 @@ class LogProposer(Role["MultiPaxosOptions"]):
         self.read_slot = 0
         self.promises: dict[str, ProposalsBySlot] = {}  # By acceptor.
         self.open_slots: dict[int, OpenSlot] = {}
+        self.proposed_numbers: dict[str, int] = {}  # Of each client's last command under this ballot.
+        self.recent_leaders: dict[Ballot, float] = {}  # When the first heartbeat of each ballot came.
         self.reset_election_timer()
         self.spawn(self.run_election_timer)
 
     def reset_election_timer(self) -> None:
-        """Choose a new random timeout."""
+        """Choose a new random timeout, which is longer while leaders keep replacing each other.
+
+        After an overload, a new leader has hundreds of open slots to propose again, and its heartbeats wait behind
+        them. Without a backoff, the next node would take over before that work is done and begin it anew, for ever.
+        """
+        since = self.now() - BACKOFF_WINDOW * self.options.election_timeout_max
+        self.recent_leaders = {ballot: at for ballot, at in self.recent_leaders.items() if since < at <= self.now()}
+        self.backoff_factor = min(2 ** max(0, len(self.recent_leaders) - USUAL_LEADER_COUNT), MAX_BACKOFF_FACTOR)
         timeout = self.random.uniform(self.options.election_timeout_min, self.options.election_timeout_max)
-        self.deadline = self.now() + timeout
+        self.deadline = self.now() + self.backoff_factor * timeout
 
     async def run_election_timer(self) -> None:
         """Begin phase 1 when no leader was heard in time. A leader hears its own heartbeats."""
         while True:
             remaining = self.deadline - self.now()
             # No timeout is longer than the maximum, so more time remains only if a fault has set the clock back.
-            clock_was_set_back = remaining > self.options.election_timeout_max
+            clock_was_set_back = remaining > self.backoff_factor * self.options.election_timeout_max
             if remaining <= 0 or clock_was_set_back:
                 await self.prepare()
             else:
@@ -272,6 +289,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
         self.state = LEADER
         self.leader = self.node_id
         self.open_slots = {}
+        self.proposed_numbers = {}
         self.emit(BecameLeader(term=self.term_of(ballot), votes=sorted(self.promises)))
         reported = self.highest_accepted()
         self.last_slot = self.read_slot = max([self.chosen_up_to, *reported])
@@ -293,8 +311,12 @@ class LogProposer(Role["MultiPaxosOptions"]):
     # Phase 2, slot by slot.
 
     async def on_submit(self, submit: Submit) -> None:
-        """Propose a command for the next free slot, unless it is proposed already."""
-        if self.state == LEADER and all(slot.command != submit.command for slot in self.open_slots.values()):
+        """Propose a command for the next free slot, unless this leader has proposed it already.
+
+        A store submits a command until it has applied it. If each copy that comes after the command is chosen got a
+        slot, a leader that has fallen behind would get several times the work, and never catch up.
+        """
+        if self.state == LEADER and self.proposed_numbers.get(submit.command.client) != submit.command.number:
             self.last_slot += 1
             await self.propose(self.ballot, self.last_slot, submit.command)
 
@@ -302,6 +324,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
         """Phase 2(a), if this node still leads under this ballot."""
         if self.leads(ballot):
             self.open_slots[slot] = OpenSlot(command, accepted_by=set())
+            self.proposed_numbers[command.client] = command.number
             self.emit(Proposed(slot=slot, ballot=ballot, value=command))
             await self.tell_acceptors(AcceptSlot(ballot=ballot, slot=slot, command=command))
 
@@ -361,6 +384,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
         leader has their lease. If that node then refused the leader, it would depose a working leader without being
         able to replace it.
         """
+        self.recent_leaders.setdefault(leading.ballot, self.now())
         counts_own = self.state == LEADER or not self.options.lease
         highest = max(self.highest_ballot, self.ballot) if counts_own else self.highest_ballot
         if leading.ballot < highest:

@@ -104,3 +104,26 @@ def test_non_overlapping_quorums_are_rejected(simulate):
 def test_stalled_proposal_is_not_sent_under_a_later_ballot(simulate):
     run = simulate(STALLED_LEADER)
     assert run.verdict == "pass", run.why
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", ["multi-paxos", "raft"])
+def test_a_log_recovers_from_a_spike_that_overloaded_its_leader(simulate, pattern):
+    # At 1 ms for each message, 20 operations per second keep the leader of five nodes about half busy.
+    run = simulate(f"""
+        duration = "9s"
+        seed = 1
+        system = {{ pattern = "{pattern}", nodes = 5 }}
+        cpu = {{ message = "1ms" }}
+        [workload]
+        rate = 20
+        stages = [
+            {{ duration = "1s", rate = 20 }},
+            {{ duration = "0s", rate = 600 }},
+            {{ duration = "1s", rate = 600 }},
+            {{ duration = "0s", rate = 20 }},
+        ]
+    """)
+
+    assert 1 < run.metric("overload-time") < 7
+    assert run.verdict == "pass"
