@@ -23,6 +23,7 @@ SCRIPTS = (
     "swarm",
     "election_timeout",
     "failure_detectors",
+    "queueing",
     "staleness",
     "transactions",
 )

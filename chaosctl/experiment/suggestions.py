@@ -54,7 +54,7 @@ SYNONYMS = {
     "amount": "delay by extra",
     "latency": "delay",
     "probability": "rate loss chance percent",
-    "rate": "rps qps tps ops-per-second",
+    "rate": "rps qps tps ops-per-second target",
     "clients": "concurrency users vus",
     "nodes": "size replicas servers count",
     "verdict": "result outcome",

@@ -6,6 +6,8 @@ for each compared experiment. The times and counts that the tests calculate with
 """
 
 import re
+from itertools import count
+from math import exp, factorial
 from pathlib import Path
 
 import pytest
@@ -199,3 +201,45 @@ def test_only_a_placement_without_a_majority_in_one_region_survives_its_loss():
     # The last heartbeat left up to 0.1 s before the crash. Pre-vote and vote each take a round trip of 0.22 s.
     assert 1 - 0.1 + 2 * 0.22 < spread_s < 2 + 2 * 0.22
     assert table["availability without us"] == [0, 0, pytest.approx(100 * (1 - spread_s / 10), abs=3)]
+
+
+def md1_latency_ms(load: float, share: float) -> float:
+    """Return a percentile of the latency at the server of capacity/load-curve, by Erlang's formula for M/D/1."""
+
+    def share_within(wait: float) -> float:  # In service times.
+        terms = ((load * (k - wait)) ** k / factorial(k) * exp(load * (wait - k)) for k in range(int(wait) + 1))
+        return (1 - load) * sum(terms)
+
+    wait_ms = next(wait_ms for wait_ms in count() if share_within(wait_ms / 10) >= share)
+    return 12 + wait_ms
+
+
+def test_latency_follows_the_queue_until_the_server_is_overloaded():
+    rows = read_table("capacity/load-curve")
+    loads = (0.2, 0.5, 0.8, 0.9)
+    assert rows["verdict"] == ["pass"] * 4 + ["unknown"]
+    assert rows["busy share"] == pytest.approx([20, 50, 80, 90, 100], abs=3)
+    for label, share in (("latency, median", 0.5), ("latency, 95th percentile", 0.95)):
+        # 30 s have only a few long queues, so these are rough. benchmarks/queueing.py measures for longer.
+        assert rows[label][:4] == pytest.approx([md1_latency_ms(load, share) for load in loads], rel=0.25)
+    assert rows["availability"] == pytest.approx([100, 100, 100, 100, 100 * 5 / 30], abs=4)
+
+
+def test_the_leader_limits_throughput_by_its_messages():
+    limits = [1000 / (3 * nodes - 2 + 1 / nodes) for nodes in (3, 5, 7, 9)]
+    throughputs = read_table("capacity/leader-limit")["operations per second"]
+    for throughput, limit in zip(throughputs, limits, strict=True):
+        assert 0.9 * limit < throughput <= limit
+    assert throughputs[-1] < throughputs[0] / 3
+
+
+def test_only_a_server_without_retries_recovers():
+    rows = read_table("capacity/{no-retries")
+    assert rows["verdict"] == ["pass", "unknown", "unknown"]
+    assert rows["availability before the pause"] == [100, 100, 100]
+    assert rows["time until the service is back"][0] == pytest.approx((200 - 100) / 20 + 1, abs=0.3)
+    assert all(cell.startswith(">=") for cell in rows["time until the service is back"][1:])
+
+    after_s = 25 + 2  # With the grace period.
+    expected_percent = [100 * (after_s - 5) / after_s, 0, 100 * 4 / after_s]
+    assert rows["availability after the pause"] == pytest.approx(expected_percent, abs=2)
