@@ -17,7 +17,6 @@ from pydantic.fields import FieldInfo
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
-    CpuTable,
     DiskTable,
     ExpectTable,
     Experiment,
@@ -242,7 +241,6 @@ _MAIN_TABLES: dict[str, type[Table]] = {
     "system": SystemTable,
     "network": NetworkTable,
     "disk": DiskTable,
-    "cpu": CpuTable,
     "workload": WorkloadTable,
     "expect": ExpectTable,
 }
@@ -325,7 +323,9 @@ class _TableErrorReporter:
             return f" It belongs to the top of the file, above the first [table], but is below {table}."
         # The best guess is an option of this table, then a similar key of this table, and then a key of another table.
         has_similar_key = nearest_name(key, valid_keys) is not None
-        if owners and (self._is_option(key, path) or not has_similar_key):
+        if self._is_option(key, path):
+            return f" It belongs to [{path[0]}.options]."
+        if owners and not has_similar_key:
             return f" It belongs to [{owners[0]}]."
         if faults := self._fault_kinds_with_key(model, key):
             kind = model.model_fields["kind"].default
