@@ -16,6 +16,7 @@ freezes the processor. A crash empties both queues, so a message that was still 
 
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import asdict, dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
@@ -103,7 +104,7 @@ class Cpu:
         self._paused_total_ns = 0
 
         self._counted_until_ns = 0
-        self._begin_sample()
+        self._sample = self._begin_sample()
 
     # Work.
 
@@ -111,12 +112,12 @@ class Cpu:
         """Call `deliver` once the node has read a message, or else `drop` with the reason for the message log."""
         if self._queue_length >= self._queue_limit:
             if self._paused_at_ns is None:  # Otherwise the pause has lost it, and not a lack of capacity.
-                self._dropped += 1
+                self._sample.dropped += 1
             drop("inbox-full")
             return
         self._inbox.append(_Job(self._now_ns(), self._cost_ns, deliver, drop))
         self._queue_length += 1
-        self._longest_queue = max(self._longest_queue, self._queue_length)
+        self._sample.queue = max(self._sample.queue, self._queue_length)
         self._start_next()
 
     def queue_timer(self, fire: Callable[[], None]) -> None:
@@ -148,7 +149,7 @@ class Cpu:
         job = self._current.popleft()
         if job.drop:
             self._queue_length -= 1
-        self._longest_wait_ns = max(self._longest_wait_ns, self._started_ns - job.since_ns)
+        self._sample.wait_ns = max(self._sample.wait_ns, self._started_ns - job.since_ns)
         self._stop()
         self._start_next()
         job.finish()  # Last, because a message may trigger a fault that pauses this node.
@@ -190,28 +191,27 @@ class Cpu:
 
     # Recording.
 
-    def _begin_sample(self) -> None:
-        self._busy_ns = 0
-        self._longest_queue = self._queue_length
-        self._longest_wait_ns = 0
-        self._dropped = 0
+    def _begin_sample(self) -> "_Sample":
         self._runtime.call_at(self._runtime.now_ns() + SAMPLE_INTERVAL_NS, self._record_sample)
+        return _Sample(queue=self._queue_length)
 
     def _record_sample(self) -> None:
         self._count_busy_time()
-        self._journal.event(
-            CpuUsed,
-            node=self._node,
-            length_ns=SAMPLE_INTERVAL_NS,
-            busy_ns=self._busy_ns,
-            queue=self._longest_queue,
-            wait_ns=self._longest_wait_ns,
-            dropped=self._dropped,
-        )
-        self._begin_sample()
+        self._journal.event(CpuUsed, node=self._node, length_ns=SAMPLE_INTERVAL_NS, **asdict(self._sample))
+        self._sample = self._begin_sample()
 
     def _count_busy_time(self) -> None:
         now_ns = self._now_ns()
         if self._current is not None:
-            self._busy_ns += now_ns - self._counted_until_ns
+            self._sample.busy_ns += now_ns - self._counted_until_ns
         self._counted_until_ns = now_ns
+
+
+@dataclass
+class _Sample:
+    """The fields of the next `CpuUsed`, so far."""
+
+    busy_ns: int = 0
+    queue: int = 0
+    wait_ns: int = 0
+    dropped: int = 0

@@ -214,7 +214,7 @@ class Reduction:
 
 def with_script(experiment: Experiment, steps: list[ScriptStep]) -> Experiment:
     """Return a copy in which clients send only these operations."""
-    without_load = {"rate": None, "stages": [], "arrivals": "even", "retries": 0, "backoff": 0.0}
+    without_load: dict[str, Any] = {"rate": None, "stages": [], "arrivals": "even", "retries": 0, "backoff": 0.0}
     workload = experiment.workload.model_copy(update={"script": steps, **without_load})
     return experiment.model_copy(update={"workload": workload})
 
