@@ -27,8 +27,8 @@ FORWARDING = 1
 """Without a coordinator, half of the requests reach the wrong node, and cost two more messages."""
 
 PROTOCOLS = (
-    # Per participant: prepare, vote, commit, ack. Syncs: two prepares, the decision, two commits.
-    Protocol("two-phase-commit", messages=8, syncs=5),
+    # Per participant: work, worked, prepare, vote, commit, ack. Syncs: two prepares, the decision, two commits.
+    Protocol("two-phase-commit", messages=12, syncs=5),
     # Per participant: try, confirm, two answers. Syncs: begin, two tries, the decision, two confirms.
     Protocol("tcc", messages=8, syncs=6),
     # Per participant: a step and its answer. Syncs: begin, two steps, end.

@@ -87,21 +87,26 @@ TWO_PHASE_COMMIT = (
         name="votes-first",
         edits=(
             Edit(
-                "ResourceManager.on_prepare", old="await self.prepare(prepare)", new="self.spawn(self.prepare, prepare)"
+                "ResourceManager.change_and_prepare",
+                old="await self.wait_for_prepare(work)",
+                new="""
+                await self.wait_for_prepare(work)
+                await self.reply(work, Vote(gid=work.gid, yes=True))
+                """,
             ),
         ),
         check="atomic-commit",
         schedule="two-phase-commit/vote-crash",
     ),
-    # A late copy of a Prepare runs again after the commit.
+    # A late copy of the work is prepared again after the commit.
     Mutant(
         pattern="two-phase-commit",
         name="prepares-again",
         edits=(
             Edit(
-                "ResourceManager.on_prepare",
-                old="is_known = prepare.gid in self.database.prepared() or await self.is_in_ledger(prepare.gid)",
-                new="is_known = prepare.gid in self.database.prepared()",
+                "TransactionManager.on_worked",
+                old="await self.reply(worked, Rollback(gid=worked.gid))",
+                new="await self.reply(worked, Prepare(gid=worked.gid))",
             ),
         ),
         check="atomic-commit",
@@ -113,7 +118,7 @@ TWO_PHASE_COMMIT = (
         name="reads-unlocked",
         edits=(
             Edit(
-                "ResourceManager.prepare",
+                "ResourceManager.change_and_prepare",
                 old="await accounts.add_to_balance(transaction, account, change)",
                 new="""
                 row = f"account/{account}"
@@ -130,7 +135,7 @@ TWO_PHASE_COMMIT = (
         name="overdraws",
         edits=(
             Edit(
-                "ResourceManager.prepare",
+                "ResourceManager.change_and_prepare",
                 old="await accounts.add_to_balance(transaction, account, change)",
                 new="""
                 row = f"account/{account}"
@@ -219,7 +224,7 @@ TWO_PHASE_COMMIT = (
     Mutant(
         pattern="two-phase-commit",
         name="reads-and-forgets",
-        edits=(Edit("ResourceManager.on_prepare", old="if not prepare.effects:", new="if prepare.covers:"),),
+        edits=(Edit("ResourceManager.on_work", old="if work.effects:", new="if not work.covers:"),),
         check="atomic-commit",
         schedule="two-phase-commit/reader-writes-too",
     ),

@@ -50,6 +50,8 @@ LOCAL_READ = with_leader(CLIENT)
 LOCAL_WRITE = with_leader(CLIENT + SYNC)
 # The leader saves the assignment and the result, each on its own disk and then on the standby's.
 TASK_AT_LEADER = CLIENT + 2 * (SYNC + TRIP + SYNC) + (TRIP + TASK + SYNC)
+# One node after the other does its work, all prepare at once, and the manager logs the decision.
+WORK_THEN_VOTES = {CLIENT + nodes * TRIP + (TRIP + SYNC) + SYNC for nodes in (1, 2)}
 # The coordinator logs the beginning, asks one node after the other, and logs the outcome.
 STEP_BY_STEP = {CLIENT + SYNC + nodes * (TRIP + SYNC) + SYNC for nodes in (1, 2)}
 
@@ -75,7 +77,7 @@ HAND_COUNTS: dict[str, dict[str, set[int]]] = {
     "split-brain": {"balance": CONFIRMED, "deposit": REPLICATED, "withdraw": REPLICATED},
     "orders": {"browse": {CLIENT}, "track": {CLIENT}, "order": {CLIENT + SYNC}},
     # A transfer changes accounts on one node, or on two.
-    "two-phase-commit": {"transfer": {CLIENT + (TRIP + SYNC) + SYNC}, "audit": {CLIENT}},
+    "two-phase-commit": {"transfer": WORK_THEN_VOTES, "audit": {CLIENT}},
     "tcc": {"transfer": STEP_BY_STEP, "audit": {CLIENT}},
     "saga": {"transfer": STEP_BY_STEP, "audit": {CLIENT}},
     # These answer when the payer's node has committed. Before that, a half message for another node goes to the broker.

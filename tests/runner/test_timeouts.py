@@ -104,10 +104,10 @@ def test_grace_ignores_an_effectively_infinite_timeout(option):
     assert plan_of(text, overrides=[f"system.options.{option}=30s"]).grace_s > 30
 
 
-def test_probes_that_deadlock_each_other_do_not_fail_a_correct_system(simulate):
-    """Here any two transfers at the same time end in a lock timeout."""
+def test_probes_that_block_each_other_do_not_fail_a_correct_system(simulate):
+    """Here, of any two transfers at the same time, one ends in a lock timeout."""
     overrides = ["system.options.backend=embedded", 'expect.runtimes=["simulation"]', "workload.options.audits=0"]
-    run = simulate("two-phase-commit/postgresql-deadlock", overrides=overrides)
+    run = simulate("two-phase-commit/postgresql-lock-wait", overrides=overrides)
     assert run.verdict == "pass", run.why
 
 

@@ -6,6 +6,10 @@ reserved, the transaction manager decides to confirm, and the participants turn 
 decides to cancel, and they release them. Neither may be refused, so the manager repeats the decision until every
 participant has carried it out.
 
+The Try is the work itself, so the manager asks one participant after the other, as an application does. With N
+participants, a client waits for N round trips and N + 2 syncs. Two-phase commit needs one more round trip, because its
+work does not prepare, but only two syncs. Both answer the client before their second phase.
+
 Messages may be late or come twice. So each participant keeps a fence, a row per transaction that says how far it is
 there. The fence solves three problems. A step that comes twice must have one effect (idempotence). A Cancel may come
 without its Try, and must release nothing (empty rollback). A Try may come after its Cancel, and must reserve nothing,

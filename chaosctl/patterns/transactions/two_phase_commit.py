@@ -1,9 +1,16 @@
 """Two-phase commit with presumed abort: a transaction changes accounts on several nodes, or on none.
 
-First, every node that holds one of the accounts prepares: it puts the change on disk, keeps the rows locked, and votes.
-After a yes it is in doubt: it may neither commit nor abort until it knows the decision. If all vote yes, the
-transaction manager writes a commit record. That write is the commit point: a crash before it aborts the transaction,
-and no crash after it can. The manager then tells the participants, until all of them have committed.
+The work comes before the protocol. The transaction manager asks one node after the other to change its accounts, as an
+application sends its statements to one database after the other. Each node keeps its local transaction open, with the
+rows locked. The order is the same for all transactions, so two of them cannot deadlock between nodes.
+
+Then all these nodes prepare at once: each puts its change on disk, keeps the rows locked, and votes. After a yes it is
+in doubt: it may neither commit nor abort until it knows the decision. If all vote yes, the manager writes a commit
+record. That write is the commit point: a crash before it aborts the transaction, and no crash after it can. The manager
+then tells the participants, until all of them have committed.
+
+So with N participants, a client waits for N round trips of work, one for the votes, and two syncs. Starting and ending
+a branch (XA START, XA END) travel with its work, and phase 2 comes after the answer. tcc.py counts in the same way.
 
 Presumed abort: nothing is written about an abort. A transaction without a commit record is aborted, and a participant
 in doubt that asks about one is told so. So the record must be on disk before anyone hears of the commit, and must stay
@@ -50,11 +57,11 @@ from chaosctl.patterns.transactions.events import (
     error_code_of,
 )
 
-# Messages: those of the paper, and `Inquire` for participants in doubt. Clients' messages are in accounts.py.
+# Messages: the work, those of the paper, and `Inquire` for participants in doubt. Clients' are in accounts.py.
 
 
-class Prepare(Message):
-    """Phase 1: prepare these changes, and vote.
+class Work(Message):
+    """Make these changes in a local transaction, and keep it open for at most `timeout` seconds.
 
     `covers` has the minimum balance of each account that is only read. A transfer of 5 that a2 guarantees has `{"a2":
     5}` there.
@@ -62,13 +69,26 @@ class Prepare(Message):
 
     gid: str
     effects: Effects
+    timeout: float
     covers: Effects = msgspec.field(default_factory=dict)
 
-    caption = "prepare {effects}"
+    caption = "work {effects}"
+
+
+class Worked(Message):
+    """The rows are changed and locked, and nothing is on disk yet. The answer is `Prepare` or `Rollback`."""
+
+    gid: str
+
+
+class Prepare(Message):
+    """Phase 1: prepare your changes, and vote."""
+
+    gid: str
 
 
 class Vote(Message):
-    """Yes: I am prepared, and you decide. No: I have changed nothing, for this reason.
+    """Yes: I am prepared, and you decide. No, also as the answer to `Work`: I have changed nothing, and why.
 
     `read_only`: yes, but I have only read, so do not tell me the decision.
     """
@@ -127,6 +147,15 @@ class VotedNo(Event):
     cells = {"own part": "voted no"}
 
 
+class WorkUndone(Event):
+    """A participant rolled back before it had prepared: the manager aborted, or was silent for too long."""
+
+    gid: str
+
+    caption = "undoes its work"
+    cells = {"own part": "undone"}
+
+
 class ReadOnly(Event):
     """A participant only read, and takes no part in phase 2."""
 
@@ -180,7 +209,7 @@ class HeuristicMixed(Event):
 class State(Enum):
     """How far the manager has come with a transaction."""
 
-    VOTING = auto()
+    VOTING = auto()  # From the first `Work` on, because a participant can refuse that too.
     DECIDING = auto()  # All have voted yes, and the commit record is not on disk yet.
     COMMITTED = auto()
     ABORTED = auto()
@@ -192,7 +221,8 @@ class Transaction:
 
     `missing` has the participants that the manager waits for: in phase 1 for their vote, in phase 2 for their
     `Committed`. A participant that only read is removed from `participants` when it votes. `request` is None after a
-    restart, when no client can be answered any more.
+    restart, when no client can be answered any more. `work` has what is still to be sent, with its participant, and
+    `worked` the answers so far.
     """
 
     gid: str
@@ -202,6 +232,8 @@ class Transaction:
 
     def __post_init__(self) -> None:
         self.missing = set(self.participants)
+        self.work: list[tuple[str, Work]] = []
+        self.worked: dict[str, Worked] = {}
 
 
 class TransactionManager(Role["TwoPhaseCommitOptions"]):
@@ -234,7 +266,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         await self.begin(order)
 
     async def begin(self, request: Transfer | Order, minimum_balances: Effects | None = None) -> None:
-        """Phase 1: ask every participant to prepare, and abort if a vote is missing in the end.
+        """Divide a request among the nodes that hold its accounts, and send the first of them its work.
 
         `minimum_balances`: the minimum balances of accounts that are only read.
         """
@@ -250,11 +282,32 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         self.transactions[gid] = transaction
         self.emit(Began(gid=gid, participants=sorted(effects)))  # Without those that only read.
 
-        for participant in transaction.participants:
-            prepare = Prepare(gid=gid, effects=effects.get(participant, {}), covers=covers.get(participant, {}))
-            await self.send(participant, prepare)
+        # The first participant waits longest for `Prepare`: until each of the others has answered or timed out.
+        timeout = len(transaction.participants) * self.options.vote_timeout
+        for node in transaction.participants:
+            work = Work(gid=gid, effects=effects.get(node, {}), covers=covers.get(node, {}), timeout=timeout)
+            transaction.work.append((node, work))
+        await self.proceed(transaction)
+
+    async def on_worked(self, worked: Worked) -> None:
+        """Take the next step. A participant that answers after the abort still has its rows locked, so tell it."""
+        transaction = self.transactions.get(worked.gid)
+        if transaction is None:
+            await self.reply(worked, Rollback(gid=worked.gid))
+        elif transaction.state == State.VOTING and worked.src not in transaction.worked:
+            transaction.worked[worked.src] = worked
+            await self.proceed(transaction)
+
+    async def proceed(self, transaction: Transaction) -> None:
+        """Send the next participant its work, or begin phase 1 after the last. Abort if an answer comes too late."""
+        answered = list(transaction.worked.values())
+        if transaction.work:
+            await self.send(*transaction.work.pop(0))
+        else:
+            for worked in answered:
+                await self.reply(worked, Prepare(gid=transaction.gid))
         await self.sleep(self.options.vote_timeout)
-        if transaction.state == State.VOTING:
+        if transaction.state == State.VOTING and len(transaction.worked) == len(answered):
             await self.abort(transaction, "not all votes came in time", Cause.PARTICIPANT_TIMEOUT)
 
     async def on_vote(self, vote: Vote) -> None:
@@ -314,8 +367,8 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         del self.transactions[transaction.gid]
         participants = transaction.participants
         self.emit(Decided(gid=transaction.gid, decision=Outcome.ABORT, participants=participants, cause=cause))
-        for participant in participants:
-            await self.send(participant, Rollback(gid=transaction.gid))
+        for worked in transaction.worked.values():  # The others hold no locks, or are told when they answer.
+            await self.reply(worked, Rollback(gid=transaction.gid))
         if transaction.request is not None:
             # `claim_request` has marked the request as seen, and this puts the mark on disk. Otherwise, after a crash,
             # a duplicate could commit a transfer whose client was told that it failed.
@@ -340,18 +393,21 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
 # The resource manager (the paper's subordinate).
 
 
+class NotAskedToPrepare(Exception):
+    """Leaves the block of a local transaction, which rolls it back."""
+
+
 class ResourceManager(Role["TwoPhaseCommitOptions"]):
     """Holds accounts in its database, and a ledger with a row for every transaction that changed them.
 
-    A participant that only reads writes nothing, and unlocks its rows when it votes, while others may still lock
-    theirs. So what a transaction read on several nodes is not one snapshot. Two-phase locking would hold the locks to
-    the end.
+    A participant that only reads writes nothing, and unlocks its rows when it votes. All others have locked theirs by
+    then, as two-phase locking demands.
     """
 
     async def start(self) -> None:
         """Open the accounts at the first start. Ask about transactions that a crash left in doubt."""
         await accounts.open_accounts(self)
-        self.preparing: set[str] = set()  # The gids whose `Prepare` a handler is working on now.
+        self.open_branches: set[str] = set()  # The gids between their `Work` and their vote.
         rows = self.store.scan("heuristic/", Outcome)
         operator_decisions = {key.removeprefix("heuristic/"): outcome for key, outcome in rows.items()}
         for gid in self.database.prepared():
@@ -362,60 +418,67 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         for gid in operator_decisions:  # The manager's decision must still be compared with the operator's.
             self.spawn(self.resolve, gid)
 
-    async def on_prepare(self, prepare: Prepare) -> None:
-        """Phase 1: prepare the changes, and vote. A second copy of the same request changes nothing."""
-        if prepare.gid in self.preparing:
-            self.emit(Absorbed(gid=prepare.gid))
+    async def on_work(self, work: Work) -> None:
+        """Do the work, prepare when the manager asks for it, and vote. A second copy of the request changes nothing.
+
+        A copy that comes after the commit does the work again, but the manager never asks twice to prepare.
+        """
+        if work.gid in self.open_branches or work.gid in self.database.prepared():
+            self.emit(Absorbed(gid=work.gid))
             return
-        self.preparing.add(prepare.gid)
+        self.open_branches.add(work.gid)
         try:
-            if not prepare.effects:
-                await self.check_covers(prepare)
-                await self.reply(prepare, Vote(gid=prepare.gid, yes=True, read_only=True))
-                return
-            is_known = prepare.gid in self.database.prepared() or await self.is_in_ledger(prepare.gid)
-            if is_known:
-                self.emit(Absorbed(gid=prepare.gid))
+            if work.effects:
+                await self.change_and_prepare(work)
             else:
-                await self.prepare(prepare)
-            await self.reply(prepare, Vote(gid=prepare.gid, yes=True))
+                await self.check_covers(work)
+            await self.reply(work, Vote(gid=work.gid, yes=True, read_only=not work.effects))
+        except NotAskedToPrepare:
+            self.emit(WorkUndone(gid=work.gid))
         except LockTimeout:
-            await self.refuse(prepare, "a row is locked", Cause.LOCK_TIMEOUT)
+            await self.refuse(work, "a row is locked", Cause.LOCK_TIMEOUT)
         except RpcError as refusal:
-            await self.refuse(prepare, refusal.text, cause_of(refusal))
+            await self.refuse(work, refusal.text, cause_of(refusal))
         finally:
-            self.preparing.discard(prepare.gid)
+            self.open_branches.discard(work.gid)
 
-    async def refuse(self, prepare: Prepare, why: str, cause: str) -> None:
+    async def refuse(self, work: Work, why: str, cause: str) -> None:
         """Vote no: nothing is changed here."""
-        self.emit(VotedNo(gid=prepare.gid, why=why, cause=cause))
-        await self.reply(prepare, Vote(gid=prepare.gid, yes=False, why=why, cause=cause))
+        self.emit(VotedNo(gid=work.gid, why=why, cause=cause))
+        await self.reply(work, Vote(gid=work.gid, yes=False, why=why, cause=cause))
 
-    async def check_covers(self, prepare: Prepare) -> None:
-        """Check balances without a write; raises RpcError if one is too low, or LockTimeout."""
+    async def check_covers(self, work: Work) -> None:
+        """Check balances without a write; raises RpcError if one is too low, LockTimeout or NotAskedToPrepare."""
         async with self.database.transaction("read") as transaction:
-            await accounts.require_balances(transaction, prepare.covers)
-        self.emit(ReadOnly(gid=prepare.gid))
+            await accounts.require_balances(transaction, work.covers)
+            await self.wait_for_prepare(work)
+        self.emit(ReadOnly(gid=work.gid))
 
-    async def is_in_ledger(self, gid: str) -> bool:
-        """Return whether the ledger has this transaction: a late copy of its `Prepare` must not run again."""
-        async with self.database.transaction("ledger") as transaction:
-            return await transaction.get(f"ledger/{gid}", Effects) is not None
-
-    async def prepare(self, prepare: Prepare) -> None:
-        """Change the balances and prepare; raises RpcError or LockTimeout."""
+    async def change_and_prepare(self, work: Work) -> None:
+        """Change the balances and, in phase 1, prepare; raises RpcError, LockTimeout or NotAskedToPrepare."""
         try:
-            async with self.database.transaction("work", prepare.gid) as transaction:
-                await accounts.require_balances(transaction, prepare.covers)
-                for account, change in sorted(prepare.effects.items()):  # The same order for all: no deadlock.
+            async with self.database.transaction("work", work.gid) as transaction:
+                await accounts.require_balances(transaction, work.covers)
+                for account, change in sorted(work.effects.items()):  # The same order for all: no deadlock.
                     await accounts.add_to_balance(transaction, account, change)
-                await transaction.put(f"ledger/{prepare.gid}", prepare.effects)
+                await transaction.put(f"ledger/{work.gid}", work.effects)
+                await self.wait_for_prepare(work)
                 # The database calls `then` with its write, so that the event is reported only if the write happens.
-                record = partial(self.emit, Prepared(gid=prepare.gid, effects=prepare.effects), durable=True)
+                record = partial(self.emit, Prepared(gid=work.gid, effects=work.effects), durable=True)
                 await transaction.prepare(then=record)
         finally:
-            if prepare.gid in self.database.prepared():  # Also if only the answer of a database server was lost.
-                self.spawn(self.resolve, prepare.gid)
+            if work.gid in self.database.prepared():  # Also if only the answer of a database server was lost.
+                self.spawn(self.resolve, work.gid)
+
+    async def wait_for_prepare(self, work: Work) -> None:
+        """Report the work as done, and return when phase 1 begins. Raises NotAskedToPrepare if it does not.
+
+        A participant that has not voted may give up on its own. So a crashed manager blocks it only after its vote.
+        """
+        try:
+            await self.rpc(work.src, Worked(gid=work.gid), work.timeout, Prepare)
+        except RpcError as rollback_or_timeout:
+            raise NotAskedToPrepare from rollback_or_timeout
 
     async def resolve(self, gid: str) -> None:
         """While in doubt, ask the manager that began the transaction; its name is in the gid.
@@ -462,7 +525,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             if not await self.database.commit_prepared(gid, then=record):
                 self.emit(Absorbed(gid=gid))
         else:
-            # A participant that voted no also gets `Rollback`. So finding nothing here is no sign of a duplicate.
+            # A participant that never prepared may get `Rollback` too. So finding nothing is no sign of a duplicate.
             await self.database.rollback_prepared(gid, then=partial(self.emit, Aborted(gid=gid), durable=True))
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
@@ -503,13 +566,13 @@ class TwoPhaseCommitOptions(AccountOptions, frozen=True):
     """The accounts and timeouts of the protocol."""
 
     vote_timeout: Timeout = 0.1
-    """A transaction without all votes by then is aborted."""
+    """How long the manager waits for each participant's work, and then for the votes, before it aborts."""
     retry: Timeout = 0.05
     """Time until an unanswered commit is sent again."""
     inquiry: Timeout = 0.05
     """How often a participant in doubt asks for the decision."""
     lock_timeout: Timeout = 0.05
-    """A participant that waits longer for a locked row votes "no". This also ends deadlocks between nodes."""
+    """A participant that waits longer for a locked row votes "no"."""
 
 
 def place_roles(nodes: list[str]) -> Placement:
@@ -543,7 +606,7 @@ TWO_PHASE_COMMIT = Pattern(
         "decided abort": (),
         "ended": ("ended",),
         "prepared": ("committed", "aborted", "prepared"),
-        # Nothing is written about an abort: after a late `Prepare` it is in doubt again.
+        # Nothing is written about an abort, so the paper lets a late `Prepare` put it in doubt again.
         "aborted": ("prepared", "aborted"),
         "committed": (),
     },

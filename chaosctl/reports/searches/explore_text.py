@@ -8,7 +8,7 @@
 
     place of the fault              tried  failed
     prepare n1->n2                      2       1
-    n3/resource-manager.ledger:pre      1       1
+    n3/resource-manager.work:pre        1       1
 
 A schedule is one fault, or a pair, that `explore` tried in a run of its own. A counterexample is a schedule that
 failed. A site is where a fault hit: a type of message on one link, or a named point in a node's code. The text calls it

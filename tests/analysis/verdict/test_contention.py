@@ -14,7 +14,7 @@ duration = "1100ms"
 grace = "300ms"
 seed = 1
 system = { pattern = "two-phase-commit", nodes = 4 }
-workload = { clients = 8 }
+workload = { clients = 16 }
 faults = [{ kind = "delay", target = "n1", amount = "20ms", at = "1s" }]
 """
 

@@ -25,7 +25,7 @@ def abort_rates_by_cause(run, phase="all"):
             ("saga/refusals", "business-refusal", []),
             ("outbox/refusals", "business-refusal", []),
             ("message-transaction/no-fault", "business-refusal", ["system.options.balance=5"]),
-            ("two-phase-commit/deadlock", "lock-timeout", []),
+            ("two-phase-commit/lock-wait", "lock-timeout", []),
             ("two-phase-commit/late-votes", "participant-timeout", ["system.options.lock_timeout='500ms'"]),
             ("tcc/late-try", "participant-timeout", []),
             ("saga/late-steps", "participant-timeout", []),
@@ -72,4 +72,4 @@ def test_fenced_try_is_not_an_abort_cause(simulate):
 
 
 def test_no_vote_names_its_cause(simulate):
-    assert {event["cause"] for event in simulate("two-phase-commit/deadlock").events("voted_no")} == {"lock-timeout"}
+    assert {event["cause"] for event in simulate("two-phase-commit/lock-wait").events("voted_no")} == {"lock-timeout"}

@@ -19,7 +19,7 @@ def duplicate_in_first_transfer(message: str) -> str:
 @pytest.mark.parametrize(
     ("experiment", "message", "participants"),
     [
-        ("two-phase-commit/explore", "prepare", 2),
+        ("two-phase-commit/explore", "work", 2),
         ("two-phase-commit/explore", "commit", 2),
         ("tcc/explore", "try", 2),
         ("tcc/explore", "confirm", 2),

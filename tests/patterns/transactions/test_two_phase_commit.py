@@ -75,16 +75,18 @@ def outcomes_by_node(run) -> dict[str, set[str]]:
 # Without faults, and with a read-only participant.
 
 
-def test_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate_transfer):
+def test_transfer_between_two_nodes_takes_twelve_messages_and_five_syncs(simulate_transfer):
     run = simulate_transfer()
-    assert sorted(types_between_nodes(run)) == sorted(["prepare", "vote", "commit", "committed"] * 2)
+    assert sorted(types_between_nodes(run)) == sorted(["work", "worked", "prepare", "vote", "commit", "committed"] * 2)
     assert len(syncing_nodes(run)) == 5
     assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
 def test_read_only_participant_writes_nothing_and_gets_no_decision(simulate_transfer):
     run = simulate_transfer(overrides=GUARANTEED)
-    assert sorted(types_between_nodes(run)) == sorted(["prepare", "vote"] * 3 + ["commit", "committed"] * 2)
+    assert sorted(types_between_nodes(run)) == sorted(
+        ["work", "worked", "prepare", "vote"] * 3 + ["commit", "committed"] * 2
+    )
     nodes_of_syncs = syncing_nodes(run)
     assert len(nodes_of_syncs) == 5
     assert "n4" not in nodes_of_syncs
@@ -115,10 +117,11 @@ def test_guarantor_is_a_third_account_that_exists(guarantor, simulate_transfer):
 
 
 def test_transfer_without_funds_changes_nothing(simulate_transfer):
-    run = simulate_transfer(overrides=[with_script(transfer(101))])
+    run = simulate_transfer(overrides=[with_script(transfer(101, source="a1", dest="a0"))])
     assert run.outcomes("transfer") == ["fail"]
     assert final_balances(run) == {"a0": 100, "a1": 100}
-    assert outcomes_by_node(run)["n3"] == {"aborted"}
+    assert [event["node"] for event in run.events("work_undone")] == ["n2"]
+    assert not run.events("prepared")
 
 
 # Crashes, stalls and faults of messages.
@@ -127,7 +130,7 @@ def test_transfer_without_funds_changes_nothing(simulate_transfer):
 @pytest.mark.parametrize(
     ("point", "decision"),
     [
-        ("n1/transaction-manager.send.prepare:post", "aborted"),
+        ("n1/transaction-manager.reply.prepare:post", "aborted"),
         ("n1/transaction-manager.decision:pre", "aborted"),
         ("n1/transaction-manager.decision:post", "committed"),
         ("n1/transaction-manager.send.commit:post", "committed"),
@@ -159,7 +162,9 @@ def test_prepared_participant_asks_for_the_outcome_after_a_crash(restart_after, 
     assert outcomes_by_node(run)["n2"] == {"aborted"}
 
 
-@pytest.mark.parametrize("message", ["transfer", "prepare", "vote", "commit", "committed", "transfer_ok"])
+@pytest.mark.parametrize(
+    "message", ["transfer", "work", "worked", "prepare", "vote", "commit", "committed", "transfer_ok"]
+)
 @pytest.mark.parametrize("how", MESSAGE_FAULTS)
 def test_transfer_stays_atomic_under_a_message_fault(message, how, simulate_transfer):
     run = simulate_transfer(MESSAGE_FAULTS[how] | {"match": {"message": message, "nth": 1}})
@@ -174,12 +179,27 @@ def test_duplicate_commit_message_commits_once(simulate_transfer):
     assert len([event for event in run.events("committed") if event["node"] == "n2"]) == 1
 
 
-def test_prepare_after_the_abort_is_rolled_back(simulate_transfer):
-    run = simulate_transfer(MESSAGE_FAULTS["late"] | {"match": {"message": "prepare", "to": "n3", "nth": 1}})
+@pytest.mark.parametrize("message", ["work", "prepare"])
+def test_message_that_comes_after_the_abort_prepares_nothing(message, simulate_transfer):
+    run = simulate_transfer(MESSAGE_FAULTS["late"] | {"match": {"message": message, "to": "n3", "nth": 1}})
+    assert run.outcomes("transfer") == ["fail"]
+    assert "n3" in {event["node"] for event in run.events("work_undone")}
+    assert "n3" not in {event["node"] for event in run.events("prepared")}
+    assert final_balances(run) == {"a0": 100, "a1": 100}
+
+
+def test_branch_that_is_prepared_after_the_abort_is_rolled_back(simulate_transfer):
+    run = simulate_transfer(stall_at("n3/resource-manager.prepare:pre", duration="300ms"))
     assert run.outcomes("transfer") == ["fail"]
     assert "n3" in {event["node"] for event in run.events("asked")}
     assert outcomes_by_node(run)["n3"] == {"aborted"}
     assert final_balances(run) == {"a0": 100, "a1": 100}
+
+
+def test_participants_that_have_not_voted_give_up_while_the_manager_is_down(simulate_transfer):
+    run = simulate_transfer(crash_at("n1/transaction-manager.reply.prepare:pre", restart_after="600ms"))
+    assert {event["node"] for event in run.events("work_undone")} == {"n2", "n3"}
+    assert not run.events("prepared")
 
 
 # Heuristic decisions and deadlocks.
@@ -223,18 +243,18 @@ def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(sim
     assert not run.violated, run.why
 
 
-def test_deadlock_between_two_resource_managers_ends_by_the_lock_timeout(simulate_transfer):
+def test_opposite_transfers_do_not_deadlock(simulate_transfer):
     opposite_transfers = with_script(transfer(10), transfer(10, source="a1", dest="a0"))
     delay = {"kind": "delay", "amount": "10ms", "at": "100ms", "duration": "500ms"}
 
-    # Each transfer is late at a different node, so each locks one account and waits for the other.
+    # If the work went to both nodes at once, each transfer would lock one account and wait for the other.
     run = simulate_transfer(
-        delay | {"match": {"message": "prepare", "to": "n3", "nth": 1}},
-        delay | {"match": {"message": "prepare", "to": "n2", "nth": 2}},
+        delay | {"match": {"message": "work", "to": "n3", "nth": 1}},
+        delay | {"match": {"message": "work", "to": "n2", "nth": 2}},
         overrides=[opposite_transfers],
     )
 
-    assert {event["why"] for event in run.events("voted_no")} == {"a row is locked"}
+    assert run.outcomes("transfer") == ["ok", "ok"]
     assert not run.violated, run.why
     assert final_balances(run) == {"a0": 100, "a1": 100}
 
@@ -262,11 +282,11 @@ def test_unreported_heuristic_damage_fails(experiment, edit, simulate):
         assert "heuristics-told" in simulate_and_name_failures()
 
 
-def test_transfer_succeeds_after_a_deadlock(simulate):
-    run = simulate("two-phase-commit/deadlock")
+def test_transfer_succeeds_after_a_lock_timeout(simulate):
+    run = simulate("two-phase-commit/lock-wait")
     assert run.verdict == "pass", run.why
-    assert [event["why"] for event in run.events("voted_no")] == ["a row is locked"] * 2
-    assert [event["decision"] for event in run.events("decided")] == ["commit", "abort", "abort", "commit"]
+    assert [event["why"] for event in run.events("voted_no")] == ["a row is locked"]
+    assert [event["decision"] for event in run.events("decided")] == ["commit", "abort", "commit", "commit"]
 
 
 def test_missing_commit_messages_fail_the_availability_threshold(simulate):

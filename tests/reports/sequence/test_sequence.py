@@ -33,7 +33,9 @@ def rows_as_text(run):
 FIGURES = {
     "two-phase-commit/log-after-send": [
         "client>n1 transfer",
-        "n1>n2 prepare",
+        "n1>n2 work",
+        "n1>n3 work",
+        "n1>n2,n3 prepare",
         "n2,n3>n1 vote yes",
         "n1>n2 commit$",
         "n1 crash after sending commit; not on disk: commit/",

@@ -33,7 +33,7 @@ SLOWDOWN = 4
 SLOWDOWN_OVERRIDES = {
     "message-transaction/dead-letter": 1,  # Any slower, and the 500 ms before the fault would have no operation.
     "two-phase-commit/hot-account": 20,  # MariaDB waits for a row in whole seconds, and a vote must have the time.
-    "two-phase-commit/deadlock": 1,  # How long it may be in doubt is a threshold in seconds.
+    "two-phase-commit/lock-wait": 1,  # How long it may be in doubt is a threshold in seconds.
 }
 """Exceptions to SLOWDOWN."""
 
@@ -45,7 +45,7 @@ EMBEDDED_ONLY = {
     "two-phase-commit/resource-wiped": "it wipes the node's own store, but the accounts are on the server",
     "two-phase-commit/explore-slow-disk": "it slows the node's own store, but the accounts are on the server",
     "outbox/sender-wiped": "it wipes the node's own store, but the message table is on the server",
-    "two-phase-commit/deadlock": "its 250 ms in doubt are the embedded store's; postgresql-deadlock is for servers",
+    "two-phase-commit/lock-wait": "its 250 ms in doubt are the embedded store's; postgresql-lock-wait is for servers",
 }
 """Experiments that make no sense on a server, with the reason."""
 
