@@ -174,6 +174,17 @@ class Files:
         assert 0 <= percent < 100
         assert percent / 100 == pytest.approx(served / len(due), abs=0.01 + (1 + len(unsure)) / len(due))
 
+    def confirms_overload(self, start, text):
+        """Return whether a line is about an overload, which must then be true."""
+        if not (match := re.fullmatch(r"(\S+) is overloaded until (\S+) s", text)):
+            return False
+        node, end = match[1], float(match[2]) * 1e9
+        rows = [row for row in self.events if (row["node"], row["event"]) == (node, "cpu_used")]
+        busy_ns = sum(row["fields"]["busy_ns"] for row in rows if start < row["time"] <= round(end))
+        assert busy_ns == pytest.approx(end - start, rel=0.05)
+        assert any(start <= call["due"] <= end and not call.get("is_in_time") for call in self.calls)
+        return True
+
     def check_lost_writes(self, time, count):
         lost = json.loads((self.folder / "metrics.json").read_text())["lost-writes"]["values"]
         assert count == next(value["value"] for value in lost if value["phase"] == "all")
@@ -189,7 +200,7 @@ def check_every_line(folder):
 
     exact = Counter(files.leader_lines() + files.loss_lines())
     assert not exact - Counter(facts)
-    lines = list((Counter(facts) - exact).elements())
+    lines = [line for line in (Counter(facts) - exact).elements() if not files.confirms_overload(*line)]
     for time, pattern in [*files.fault_patterns(), *files.milestone_patterns()]:
         matching = [line for line in lines if line.time_ns == time and re.search(pattern, line.text)]
         assert matching, f"no line at {time} has {pattern}"
