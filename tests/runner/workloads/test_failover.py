@@ -48,6 +48,9 @@ ONE_TIMEOUT_LOST = 1 - 1 / 3 * 1 / 4  # A third of the clients lose one second o
         ),
         pytest.param([faults('kind = "crash", target = ["n1", "n2"]'), "system.nodes=4"], 0, id="two of four"),
         pytest.param([faults(CRASH, CRASH), "system.nodes=5"], 1, id="two of five"),
+        pytest.param(
+            [faults('kind = "pause", target = ["n3", "n4"]'), "system.nodes=5"], 1 - 2 / 5 * 1 / 4, id="two paused"
+        ),
     ],
 )
 def test_availability_during_a_fault(simulate, overrides, expected):
@@ -84,6 +87,23 @@ def test_a_paused_node_has_recent_requests_when_it_resumes(simulate):
     assert Counter(call.invoked.node for call in waiting)["n2"] >= 4
 
 
+FAR_CLIENTS = [
+    'network.regions={ a = ["n1"], b = ["n2", "n3"], far = [] }',
+    'network.round_trips={ a.b = "4ms", a.far = "6ms", b.far = "8ms" }',
+]
+
+
+@pytest.mark.parametrize(
+    "fault", ['kind = "partition", shape = "one-way"', 'kind = "loss", probability = 1.0', 'kind = "delay"']
+)
+@pytest.mark.parametrize("regions", ['["far"]', '["far", "a"]'])
+def test_clients_lose_one_timeout_to_a_dead_link_whatever_other_clients_see(simulate, fault, regions):
+    run = simulate(
+        RAFT, overrides=[*FAR_CLIENTS, f"workload.regions={regions}", faults(f'{fault}, from = "a", to = "far"')]
+    )
+    assert run.metric("availability", phase="faults", region="far") == pytest.approx(3 / 4, abs=0.03)
+
+
 def test_clients_find_a_node_that_recovers_while_no_other_works(simulate):
     """All clients are beside n1, which stays down. n2 and n3 are silent until they resume at 4 s."""
     regions = 'network={ regions = { a = ["n1"], b = ["n2", "n3"] }, round_trips.a.b = "4ms" }'
@@ -93,6 +113,11 @@ def test_clients_find_a_node_that_recovers_while_no_other_works(simulate):
     run = simulate(RAFT, overrides=["system.pattern=eventual", regions, 'workload.regions=["a"]', schedule])
     late = [call for call in workload_calls(run.finished.recording) if 5 < call.due_ns / NS_PER_S < 6]
     assert all(call.is_in_time for call in late)
+
+
+def test_no_probes_add_to_the_load_while_no_node_works(simulate):
+    recording = simulate(RAFT, overrides=[faults('kind = "pause", target = "all"')]).finished.recording
+    assert not [call for call in calls_of(recording) if call.invoked.probe and 2.5 < call.due_ns / NS_PER_S < 5]
 
 
 def test_probes_take_no_client_from_the_load(simulate):
