@@ -73,16 +73,20 @@ def test_clients_fail_over_to_the_nearest_node(simulate):
     assert by_region(run, "latency-p50", "faults") == [80, 2, 220]
 
 
+AFTER_ONE_TIMEOUT = 1 - 0.5 / 2
+"""The clients in asia use us, and need a timeout to notice that it has become unreachable."""
+
+
 @pytest.mark.parametrize(
     ("fault", "shares"),
     [
         ('shape = "isolate", target = "eu"', [0, 1, 0]),
-        ('shape = "isolate", target = "us"', [0, 1, 1]),
+        ('shape = "isolate", target = "us"', [0, 1, AFTER_ONE_TIMEOUT]),
         ('shape = "isolate", target = "asia"', [1, 1, 0]),
-        ('groups = [["eu", "asia"], ["rest"]]', [0, 1, 1]),
+        ('groups = [["eu", "asia"], ["rest"]]', [0, 1, AFTER_ONE_TIMEOUT]),
         ('groups = [["us"], ["eu"]]', [0, 1, 0]),
         ('groups = [["n1"], ["n2", "n3"]]', [0, 1, 0]),
-        ('shape = "link", from = "asia", to = ["n2", "n3"]', [1, 1, 1]),
+        ('shape = "link", from = "asia", to = ["n2", "n3"]', [1, 1, AFTER_ONE_TIMEOUT]),
         ('shape = "one-way", to = "asia"', [1, 1, 0]),
     ],
 )
@@ -173,6 +177,7 @@ def test_regions_survive_in_a_saved_experiment():
         ("network.regions.replica=[]", "is the name of a role"),
         ("network.regions.leader=[]", "is a reserved name"),
         ('workload.regions=["ue"]', 'unknown region "ue"'),
+        ('workload={ clients = 1, regions = ["us", "eu"] }', "must be a multiple of 2"),
         ('faults=[{ kind = "crash", target = "asja" }]', 'Did you mean "asia"'),
         ('expect.thresholds=[{ metric = "availability", side = "eu", min = 1 }]', 'Write region = "eu"'),
         ('expect.thresholds=[{ metric = "lost-writes", region = "eu", max = 0 }]', "has no values per region"),

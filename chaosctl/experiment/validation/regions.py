@@ -37,6 +37,9 @@ def check_regions(scope: Scope) -> None:
     if workload.regions and (workload.script or scope.experiment.has_own_requests):
         problem = "works only with a generated load. Here, each request is sent from beside the node that gets it."
         scope.diagnostics.add(("workload", "regions"), problem, at_key=True)
+    elif workload.regions and scope.experiment.is_closed_loop and (workload.clients or 0) % len(workload.regions):
+        problem = f"must be a multiple of {len(workload.regions)}, so that each of workload.regions has equally many."
+        scope.diagnostics.add(("workload", "clients"), problem)
 
 
 def _name_error(scope: Scope, region: str) -> str | None:
