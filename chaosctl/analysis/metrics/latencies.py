@@ -5,8 +5,8 @@ drops: with a quarter of all operations timing out, the 99th percentile of the o
 for which the client had to wait counts with that time, as a lower bound. Statistics calls this a censored observation.
 
 - An operation that *timed out* always counts, as slower than the timeout.
-- An error counts if it was slow (`SLOW_FACTOR` times the median answer), and came later than the percentile of the
-  answers. So it can only raise that percentile.
+- An error counts if it came later than the percentile of the answers. So it can only raise that percentile. If it took
+  about as long as an answer, as an abort does, it counts with that time and is no lower bound.
 - A quicker error, such as a broken connection, is *left out*. It lowers `availability`, and says nothing about latency.
 - An operation that was never sent counts like an error. But chaosctl holds operations back when a node does not
   answer, so they might all have timed out. If they are enough to decide a percentile, it is only a lower bound.
@@ -53,8 +53,8 @@ class Latencies:
     def percentile(self, percent: float) -> Percentile | None:
         """Return a percentile above 0 and up to 100, or None if no operation was answered or timed out."""
         answers = self._answers
-        slow_ns = max(_percentile([answers], percent), SLOW_FACTOR * _percentile([answers], 50))
-        counted = [each for each in self._failures if each.call.has_timed_out or each.call.latency_ns > slow_ns]
+        answers_ns = _percentile([answers], percent)
+        counted = [each for each in self._failures if each.call.has_timed_out or each.call.latency_ns > answers_ns]
         waits = _Distribution.of(counted)
         latency_ns = _percentile([answers, waits], percent)
         if latency_ns == inf:
@@ -64,8 +64,11 @@ class Latencies:
         left_out = [sample for sample in self._failures if sample.call.invoked.index not in counted_calls]
         unsent_weight = sum(sample.weight for sample in left_out if sample.call.error == NOT_SENT)
         known_weight = answers.weight_up_to(inf)
-        may_be_unsent = 100 * known_weight < percent * (known_weight + waits.weight_up_to(inf) + unsent_weight)
-        is_censored = waits.weight_up_to(latency_ns) > 0 or latency_ns >= self._shortest_cut_off_ns
+        total_weight = known_weight + waits.weight_up_to(inf) + unsent_weight
+        may_be_unsent = unsent_weight > 0 and 100 * known_weight < percent * total_weight
+        slow_ns = SLOW_FACTOR * _percentile([answers], 50)
+        gave_up_ns = min((waited_ns(each.call) for each in counted if _has_given_up(each.call, slow_ns)), default=inf)
+        is_censored = latency_ns >= min(gave_up_ns, self._shortest_cut_off_ns)
         return Percentile(
             latency_ns,
             is_lower_bound=is_censored or may_be_unsent,
@@ -87,6 +90,11 @@ def latencies_by_slice(recording: Recording) -> dict[Slice, Latencies]:
 def waited_ns(call: Call) -> int:
     """Return the latency of an answer, or the least that a failure would have had. After a timeout, that exceeds it."""
     return max(call.latency_ns, call.deadline_ns - call.due_ns + 1) if call.has_timed_out else call.latency_ns
+
+
+def _has_given_up(call: Call, slow_ns: float) -> bool:
+    """Return whether the client or the node stopped waiting for an answer that would have taken longer."""
+    return call.has_timed_out or call.error == "timeout" or call.latency_ns > slow_ns
 
 
 class _Distribution(NamedTuple):

@@ -154,8 +154,8 @@ def _unanswered_text(measured: MeasuredValue) -> str:
     """Return how a latency has counted the operations without an answer, or "" if there were none."""
     phrases = {
         "timed_out": "timed out, which counts as slower than the timeout",
-        "slow_errors": "waited long for an error, which counts as slower than that wait",
-        "left_out": "failed at once or went unsent, which leaves no latency to count",
+        "slow_errors": "waited longer for an error than answers took, and that wait counts",
+        "left_out": "failed sooner or went unsent, which leaves no latency to count",
     }
     counts = {phrase: measured.extra.get(key) for key, phrase in phrases.items()}
     return "; ".join(f"{count} {plural(count, 'operation')} {phrase}" for phrase, count in counts.items() if count)

@@ -50,6 +50,9 @@ def judge(run, metric, **keys):
         (1, TIMEOUT, "latency-max", {"max": 200}, "fail", 1000),
         (25, SLOW_ERROR, "latency-p95", {"max": 200}, "fail", 400),
         (25, SLOW_ERROR, "latency-p95", {"max": 500}, "unknown", 400),
+        (25, (30, "fail:temporarily-unavailable"), "latency-p95", {"max": 25}, "fail", 30),
+        (25, (30, "fail:temporarily-unavailable"), "latency-p95", {"max": 35}, "pass", 30),
+        (25, (30, "info:timeout"), "latency-p95", {"max": 35}, "unknown", 30),
         (75, QUICK_ERROR, "latency-p50", {"max": 10}, "fail", 20),
         (75, QUICK_ERROR, "latency-p99", {"max": 200}, "pass", 20),
         (25, UNSENT, "latency-p50", {"max": 200}, "pass", 20),
@@ -65,7 +68,7 @@ def test_a_latency_says_how_many_operations_timed_out_or_are_left_out():
     run = run_with(25, QUICK_ERROR).call(2000, *TIMEOUT, node="n2")
     timed_out, left_out = judge(run, "latency-p50", max=200).unanswered.split("; ")
     assert timed_out.startswith("1 operation timed out")
-    assert left_out.startswith("25 operations failed at once")
+    assert left_out.startswith("25 operations failed sooner")
 
 
 @pytest.mark.parametrize(
