@@ -30,7 +30,8 @@ MIN_RECOVERY_TRIES = 8
 """The default `recovery_timeout` spans at least this many client timeouts."""
 
 CPU_NEEDS_SIMULATION = (
-    "cpu: cannot run on processes, which use this machine's real processors. Use --simulate, or remove [cpu]."
+    "cpu: cannot run on processes, which use this machine's real processors. "
+    "Use `chaosctl run --simulate`, or remove [cpu]."
 )
 
 NEVER_NS = 2**62

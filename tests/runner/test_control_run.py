@@ -8,7 +8,7 @@ from chaosctl.support.errors import ExitCode
 
 
 def test_an_interrupted_control_run_interrupts_the_experiment(monkeypatch, tmp_path):
-    plan = Mock(**{"experiment.trials": False})
+    plan = Mock(**{"experiment.trials": False, "experiment.workload.stages_s": 0})
     failed = RunResult(tmp_path, plan, Mock(), Mock(), Mock(checks={}, exit_code=1))
     monkeypatch.setattr(control_run, "make_plan", Mock())
     monkeypatch.setattr(control_run, "run_on_processes", Mock(side_effect=[failed, Mock(interrupted=True)]))

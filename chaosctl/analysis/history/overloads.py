@@ -2,7 +2,8 @@
 
 A node is *saturated* while it is busy all the time, or its queue overflows. That alone does no harm: clients without a
 rate keep a node saturated, and still get every answer in time. The node is *overloaded* if its queue costs something:
-it overflows, a message waits in it for a whole client timeout, or operations go unserved.
+it overflows, a message waits in it for a whole client timeout, or operations go unserved. A queue that is still growing
+when the load ends counts too, because only the end of the run has kept it from all that.
 
     saturated            [--------------------------)
     unserved operations        x--  x--  x--
@@ -13,6 +14,7 @@ A fault makes operations fail too. So one that met a fault counts only if the qu
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from math import sqrt
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call, workload_calls
@@ -29,6 +31,9 @@ SATURATED_SHARE = 0.95
 
 LONG_WAIT_SHARE = 0.5
 """A wait of this share of the client timeout can explain a failure. Many operations pass a queue twice."""
+
+CHANCE_DEVIATIONS = 3
+"""At full load, a queue varies by √n in the time of n messages. One that is this many times as long is no chance."""
 
 
 class Overload(NamedTuple):
@@ -47,7 +52,7 @@ class Overload(NamedTuple):
     unserved: int
     """Operations that were under way meanwhile, and got no answer in time."""
     is_lasting: bool
-    """Whether it still cost operations within the last client timeout of the load, so that no recovery was seen."""
+    """Whether no recovery was seen: it cost operations in the last client timeout of the load, or its queue grew."""
 
 
 @cached_per_recording
@@ -99,13 +104,16 @@ def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overloa
     unserved = _unserved_calls(saturated, recording)
     costs = [(call.due_ns, call.ended_ns + 1) for call in unserved]
     costs += [sample.span for sample in saturated if sample.dropped or sample.wait_ns >= timeout_ns]
+    last_due_ns = max((call.due_ns for call in _load(recording)), default=0)
+    is_growing = not recording.info.is_closed_loop and _is_growing_at(last_due_ns, saturation)
+    if is_growing and not costs:
+        costs = [(saturation[0].span[0], last_due_ns)]
     if not costs:
         return None
 
     first_ns = min(start_ns for start_ns, _ in costs)
     last_ns = max(end_ns for _, end_ns in costs)
     samples = [sample for sample in saturation if first_ns < sample.time and sample.span[0] < last_ns]
-    last_due_ns = max((call.due_ns for call in _load(recording)), default=0)
     return Overload(
         node=samples[0].node,
         start_ns=max(0, samples[0].span[0]),
@@ -115,8 +123,19 @@ def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overloa
         wait_ns=max(sample.wait_ns for sample in samples),
         dropped=sum(sample.dropped for sample in samples),
         unserved=len(unserved),
-        is_lasting=any(call.deadline_ns >= last_due_ns for call in unserved),
+        is_lasting=is_growing or any(call.deadline_ns >= last_due_ns for call in unserved),
     )
+
+
+def _is_growing_at(time_ns: int, saturation: Sequence[CpuUsed]) -> bool:
+    """Return whether the queue is about as long as it has ever been at this time, and longer than chance explains."""
+    samples = [sample for sample in saturation if sample.span[0] < time_ns]
+    if not samples or samples[-1].time < time_ns or not samples[-1].wait_ns:
+        return False
+    last = samples[-1]
+    handled_count = (last.time - samples[0].span[0]) * last.queue / last.wait_ns
+    chance = sqrt(handled_count)
+    return last.queue > max(CHANCE_DEVIATIONS * chance, max(sample.queue for sample in samples) - chance)
 
 
 def _unserved_calls(saturated: Sequence[CpuUsed], recording: Recording) -> list[Call]:

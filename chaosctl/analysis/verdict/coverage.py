@@ -223,16 +223,18 @@ def _why_nothing_finished(recording: Recording) -> Iterator[str]:
 
 
 def _why_no_request_met_a_fault(recording: Recording) -> Iterator[str]:
-    """Yield a reason if a scenario is so slow that all faults fell between its requests.
+    """Yield a reason if all faults fell between the requests of a slow scenario, or into a stage without load.
 
     A fault with a trigger is "armed" first. It hits work that may well go on after the answer.
     """
     faults = fault_periods(recording, end_of_run_ns(recording))
-    if not (faults and events_of(recording, ScenarioLearned)) or any(row.phase == "armed" for row in recording.faults):
+    may_pause = events_of(recording, ScenarioLearned) or "stages" in recording.info.load_keys
+    if not (faults and may_pause) or any(row.phase == "armed" for row in recording.faults):
         return
     calls = calls_of(recording)
     if not any(call.due_ns <= fault.end_ns and fault.start_ns <= call.ended_ns for fault in faults for call in calls):
-        yield "No request was under way during any fault. Raise workload.rate, or use `chaosctl explore`."
+        other_way = ", or use `chaosctl explore`" if events_of(recording, ScenarioLearned) else ""
+        yield f"No request was under way during any fault. Raise {load_key(recording)}{other_way}."
 
 
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:

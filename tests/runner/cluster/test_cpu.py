@@ -175,3 +175,23 @@ def test_a_real_system_refuses_the_table_with_its_line(system, problem):
     [error] = raised.value.diagnostics
     assert (error.line, error.path) == (1, "cpu")
     assert problem in error.what
+
+
+@pytest.mark.parametrize(("rate", "expected"), [(90, "pass"), (115, "unknown")])
+def test_a_queue_that_still_grows_is_an_overload_although_all_answers_are_in_time(simulate, rate, expected):
+    """At 115 per second, the queue is about 150 long after 10 s, which takes 1.5 s."""
+    load = f'workload={{ rate = {rate}, timeout = "5s", arrivals = "poisson" }}'
+    run = simulate(SINGLE, overrides=["duration=9s", "cpu.queue=1000", load])
+
+    assert run.metric("availability") == 1
+    assert run.verdict == expected
+    assert ("n1 was overloaded" in run.why) == (expected == "unknown")
+
+
+def test_a_fault_in_a_stage_without_load_tests_nothing(simulate):
+    load = 'workload={ rate = 20, stages = [{ duration = "1s", rate = 0 }] }'
+    crash = 'faults=[{ kind = "crash", target = "n1", at = "1500ms", duration = "1s" }]'
+    run = simulate(SINGLE, overrides=[load, crash])
+
+    assert run.verdict == "unknown"
+    assert "No request was under way during any fault" in run.why
