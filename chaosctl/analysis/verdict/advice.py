@@ -120,7 +120,9 @@ def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
         return ""
     info = recording.info
     faults_start_ns = min((fault.start_ns for fault in fault_periods(recording, info.end_ns)), default=END_OF_TIME)
-    count_in_faults = sum(call.ended_ns > faults_start_ns and call.invoked.time < info.load_end_ns for call in failures)
+    count_in_faults = sum(
+        call.ended_ns >= faults_start_ns and call.invoked.time < info.load_end_ns for call in failures
+    )
     if count_in_faults > MOSTLY * len(failures):
         # The faults may explain every failure, so the system needs requests without them.
         if info.is_scripted:

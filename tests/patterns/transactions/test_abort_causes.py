@@ -49,7 +49,7 @@ def test_abort_is_counted_under_its_cause(experiment, cause, overrides, simulate
     if cause == "business-refusal":
         assert client_errors == {"abort"}
     else:
-        assert client_errors <= {"temporarily-unavailable"}
+        assert client_errors <= {"temporarily-unavailable", "connection-refused"}  # The latter is a crash.
 
 
 @pytest.mark.parametrize(
