@@ -18,6 +18,7 @@ SCRIPTS = (
     "http_load",
     "linearizability",
     "long_histories",
+    "message_cost",
     "proxy",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
     "swarm",
