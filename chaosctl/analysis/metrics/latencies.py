@@ -19,6 +19,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from itertools import accumulate
 from math import inf
+from operator import itemgetter
 from typing import NamedTuple, Self
 
 from chaosctl.analysis.history.calls import Call
@@ -44,9 +45,11 @@ class Latencies:
     """The distribution of one slice. `cut_off` has the waits of the answers that only chaosctl's repair let through."""
 
     def __init__(self, samples: Sequence[Sample], cut_off: set[Span]) -> None:
-        answers = [sample for sample in samples if sample.call.is_answered]
-        self._answers = _Distribution.of(answers)
-        self._failures = [sample for sample in samples if not sample.call.is_answered]
+        answers: list[Sample] = []
+        self._failures: list[Sample] = []
+        for sample in samples:
+            (answers if sample.call.is_answered else self._failures).append(sample)
+        self._answers = _Distribution.of([(sample.call.latency_ns, sample.weight) for sample in answers])
         repaired = [sample.call for sample in answers if _span_of(sample.call) in cut_off] if cut_off else []
         self._shortest_cut_off_ns = min((call.latency_ns for call in repaired), default=inf)
 
@@ -55,7 +58,7 @@ class Latencies:
         answers = self._answers
         answers_ns = _percentile([answers], percent)
         counted = [each for each in self._failures if each.call.has_timed_out or each.call.latency_ns > answers_ns]
-        waits = _Distribution.of(counted)
+        waits = _Distribution.of([(waited_ns(sample.call), sample.weight) for sample in counted])
         latency_ns = _percentile([answers, waits], percent)
         if latency_ns == inf:
             return None
@@ -104,10 +107,10 @@ class _Distribution(NamedTuple):
     cumulative_weights: Sequence[float]
 
     @classmethod
-    def of(cls, samples: Sequence[Sample]) -> Self:
-        ordered = sorted((waited_ns(sample.call), sample.weight) for sample in samples)
+    def of(cls, weighted_times: list[tuple[int, int]]) -> Self:
+        ordered = sorted(weighted_times)
         # Each operation is in many slices, and an array takes a fifth of the memory of a list.
-        return cls(array("d", (time_ns for time_ns, _ in ordered)), array("d", accumulate(w for _, w in ordered)))
+        return cls(array("d", map(itemgetter(0), ordered)), array("d", accumulate(map(itemgetter(1), ordered))))
 
     def weight_up_to(self, time_ns: float) -> float:
         count = bisect_right(self.sorted_ns, time_ns)
