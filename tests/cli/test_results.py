@@ -83,6 +83,7 @@ def test_a_majority_loses_nothing_and_equal_halves_stop():
     assert both_serve > 0
     assert minority_refuses == halves_refuse == 0
     assert rows["availability, sides of two nodes"] == pytest.approx([100, 0, 0], abs=2)
+    assert rows["outage, side of three nodes"][:2] == pytest.approx([0.25, 0.25], abs=0.03)
 
 
 def test_the_timeout_is_most_of_every_election():
@@ -93,9 +94,11 @@ def test_the_timeout_is_most_of_every_election():
     assert min(takeovers_s) >= timeout_s - heartbeat_s
     assert max(takeovers_s) < 0.3
 
-    # The fault lasts 1 s. After the takeover, four of five nodes serve their clients.
-    expected_percent = [80 * (1 - takeover_s) for takeover_s in takeovers_s]
-    assert rows["availability during the fault"] == pytest.approx(expected_percent, abs=5)
+    assert all(0.2 <= outage_s <= 0.25 for outage_s in rows["longest outage"])
+
+    # The fault lasts 1 s. After the takeover, all clients are served.
+    expected_percent = [100 * (1 - takeover_s) for takeover_s in takeovers_s]
+    assert rows["availability during the fault"] == pytest.approx(expected_percent, abs=3)
 
 
 def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
@@ -106,6 +109,7 @@ def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
     cold_start_s = 0.2 + 60 * 0.0001
     expected_s = [restart_s, manual_s, automatic_s, manual_s + cold_start_s, automatic_s + cold_start_s]
     assert rows["time until the next leader"] == pytest.approx(expected_s, abs=0.06)
+    assert rows["longest outage"] == pytest.approx(expected_s, abs=0.09)
 
     without_standby, *_ = rows["availability during the fault"]
     assert without_standby == 0
@@ -129,21 +133,20 @@ def test_separate_services_limit_a_crash_and_replicas_replace_the_crashed_part()
 
     _, split_messages, replicated_messages = rows["messages per operation"]
     assert replicated_messages > split_messages
-    assert read_table("base/{split")["availability without a storefront"] == pytest.approx([0, 50], abs=2)
+    assert read_table("base/{split")["availability without a storefront"] == pytest.approx([0, 100], abs=1)
 
 
-def test_every_transfer_depends_on_two_nodes():
+def test_message_patterns_need_one_node_and_the_others_two():
     rows = read_table("transfers/participant-crash")
     two_phase_commit, tcc, saga, message_transaction, outbox = rows["availability during the fault"]
 
-    # The crashed node has 8 of the 30 accounts, and a quarter of the clients.
+    # The crashed node has 8 of the 30 accounts.
     source_is_up = 22 / 30
     destination_is_up = 21 / 29
-    client_node_is_up = 3 / 4
     for percent in (tcc, saga):
         assert percent == pytest.approx(100 * source_is_up * destination_is_up, abs=5)
     for percent in (message_transaction, outbox):
-        assert percent == pytest.approx(100 * source_is_up * client_node_is_up, abs=5)
+        assert percent == pytest.approx(100 * source_is_up, abs=5)
     assert 35 < two_phase_commit < min(tcc, saga, message_transaction, outbox)
 
 
@@ -153,10 +156,15 @@ def test_an_outbox_costs_least(cost):
     assert outbox < min(others)
 
 
-def test_tcc_sends_as_many_messages_as_two_phase_commit():
+def test_two_phase_commit_needs_one_round_more_than_tcc():
+    """Each participant gets work, prepare and commit, against try and confirm."""
     rows = read_table("transfers/participant-crash")
     two_phase_commit, tcc, *_ = rows["messages per transfer"]
-    assert tcc == pytest.approx(two_phase_commit, rel=0.05)
+    assert two_phase_commit / tcc == pytest.approx(3 / 2, rel=0.05)
+    two_phase_commit_ms, *others_ms = rows["latency before, median"]
+    assert two_phase_commit_ms > max(others_ms)
+    two_phase_commit_syncs, tcc_syncs, *_ = rows["disk syncs per transfer"]
+    assert tcc_syncs > two_phase_commit_syncs
 
 
 def test_participants_are_in_doubt_until_the_coordinator_is_back():
@@ -165,15 +173,15 @@ def test_participants_are_in_doubt_until_the_coordinator_is_back():
     assert rows["availability without the coordinator"] == pytest.approx([0, 0, 0, 100 * 9 / 29], abs=6)
 
 
-def test_two_phase_commit_is_slow_with_contention():
+def test_two_phase_commit_is_slow_and_far_slower_with_contention():
     rows = read_table("transfers/claim")
     # Transfers are either spread over all accounts, or all use the same two hot accounts.
     spread, hot, outbox_spread, outbox_hot = rows["transfers per second"]
-    assert 1 < outbox_spread / spread < 1.5
-    assert outbox_hot / hot > 2
+    assert outbox_spread / spread == pytest.approx(2, rel=0.15)
+    assert outbox_hot / hot == pytest.approx(7, rel=0.15)
 
     latency, _, outbox_latency, _ = rows["latency, median"]
-    assert latency < 1.5 * outbox_latency
+    assert latency == pytest.approx(2 * outbox_latency, rel=0.15)
     assert rows["aborted"] == [0] * 4, "the table compares lock timeouts, not patterns"
 
 
