@@ -205,7 +205,7 @@ def _regions(run: StoredRun) -> Iterator[Highlight]:
             # If nothing was served, the only answers are those that waited for the end of the fault.
             latency = _regional_latency(run, region, "faults") if share.value else ""
             during_faults = join_nonempty(", ", f"during faults {_rounded(share, 'share')}", latency)
-            note = join_nonempty("; ", usual and f"{calm} {usual}", during_faults)
+            note = join_nonempty("; ", usual and f"{usual} {calm} faults", during_faults)
         availability = _rounded(overall_value(run, "availability", region=region), "share")
         yield Highlight(printable(f"availability in {region}"), availability, _with_warning(run, "availability", note))
 
