@@ -25,6 +25,7 @@ INSTALLS = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
     "make demo": "has a test of its own",
     "make test": "is what runs this test",
+    "make bench ONLY=etcd": "runs real etcd for seven minutes",
     "pip install .": INSTALLS,
     "pip install '.[cluster]'": INSTALLS,
     "pip install ./chaosctl-*.whl": INSTALLS,

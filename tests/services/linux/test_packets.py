@@ -180,7 +180,7 @@ with socket.socket(type=socket.SOCK_DGRAM) as udp:
 @pytest.mark.usefixtures("mark")
 def test_held_packets_arrive_in_order_when_the_hold_ends_and_no_sooner():
     with (
-        PacketNetwork(["n1", "n2"], [80], NetworkTable(), seed=1) as network,
+        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n1", HOLD_RECEIVER) as receiver,
     ):
         network.add_effect(hold := Effect(lambda source, *_: source == "n2", held=True))
