@@ -61,6 +61,7 @@ class Files:
         open_calls = {}
         for row in self.rows("history.jsonl"):
             if row["type"] == "invoke":
+                row.setdefault("home", row["node"])
                 due = row["time"] - row.get("waited", 0)
                 open_calls[row["process"]] = row | {"due": due, "end": due + round(self.info["timeout"] * 1e9)}
                 self.calls.append(open_calls[row["process"]])
@@ -136,7 +137,7 @@ class Files:
 
     def check_outage(self, time, f, nodes, length):
         """Check "not served for `length`", or "served again" if there is no length."""
-        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["node"] in nodes)]
+        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
         answers = [call["end"] for call in calls if call.get("is_in_time")]
         if length is None:
             assert time in answers
@@ -158,13 +159,13 @@ class Files:
 
     def check_count(self, start, end, f, nodes, count):
         """Check "3 operations are not served until". The end is rounded to a millisecond."""
-        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["node"] in nodes)]
+        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
         assert not any(call.get("is_in_time") and start < call["end"] < end - MS for call in calls)
         assert count <= sum(call["due"] < end + MS and call["end"] > start for call in calls)
 
     def check_share(self, start, end, f, nodes, percent):
         """Check "55 % are served until". Operations under way at either end may count on the other side of it."""
-        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["node"] in nodes)]
+        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
         fault_ends = [row["time"] for row in self.faults if row["phase"] == "healed"]
         due = [call for call in calls if start <= call["due"] < end]
         unsure = [
@@ -227,7 +228,7 @@ def check_every_line(folder):
             count, f, nodes, until = match.groups()
             files.check_count(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(count))
         elif match := re.fullmatch(r'one "(.+)" operation at (.+) is not served', text):
-            calls = [call for call in files.calls if (call["f"], call["node"]) == match.groups()]
+            calls = [call for call in files.calls if (call["f"], call["home"]) == match.groups()]
             assert any(call["due"] <= time <= call["end"] for call in calls)
         elif match := re.fullmatch("(.+) (exits on its own|starts again)", text):
             event = "exited" if "exits" in text else "started"

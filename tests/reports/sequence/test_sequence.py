@@ -322,13 +322,15 @@ def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(
     diagram = diagram_of(run)
     assert_arrows_are_in_the_log_and_fit(run, diagram)
     for limit in (12, 20, ROWS):
-        received = set()
-        for step, *_ in diagram.rows(limit):
+        steps = [step for step, *_ in diagram.rows(limit)]
+        # A node also gets its own broadcast, without an arrow. With [cpu], it does so before the other copies leave.
+        received = {(node, step.topic) for step in steps if isinstance(step, Arrow) for node in step.senders}
+        for step in steps:
             actors = step.senders if isinstance(step, Arrow) else step.lifelines
             if step.topic in NEEDS and step.rank != Rank.ESSENTIAL:
                 wanted = {(node, topic) for node in actors for topic in NEEDS[step.topic].split("|")}
                 assert wanted & received, (limit, step)
-            if isinstance(step, Arrow):  # A node also gets its own broadcast, and that has no arrow.
+            if isinstance(step, Arrow):
                 received |= {(node, step.topic) for node in step.lifelines if node not in step.lost}
 
 
