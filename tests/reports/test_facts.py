@@ -87,7 +87,9 @@ class Files:
             elif row["event"] == self.info["leader_event"] and (node, row.get("incarnation", 0)) not in dead:
                 leaders.add(node)
                 term = fields.get("term", fields.get("epoch"))
-                lines.append((row["time"], f"{node} leads (term {term})" if term else f"{node} leads"))
+                regions = [region for region, nodes in self.info["regions"].items() if node in nodes]
+                name = f"{node} ({regions[0]})" if regions else node
+                lines.append((row["time"], f"{name} leads (term {term})" if term else f"{name} leads"))
             elif row["event"] == self.info["stepped_down_event"] and node in leaders:
                 leaders.remove(node)
                 lines.append((row["time"], f"{node} steps down"))
