@@ -23,7 +23,7 @@ from chaosctl.support.errors import BadInput, ExitCode, RunError
 from tests.conftest import SHORT_PAXOS
 from tests.logs import read_log, write_log
 
-BUGGY_TAKEOVER = """from chaosctl.patterns.applications.split_brain import Account
+BUGGY_TAKEOVER = """from chaosctl.patterns.composite.split_brain import Account
 
 
 async def take_over(account, term):

@@ -108,7 +108,7 @@ def test_unit_tests_of_the_judge_run_on_the_changed_copy():
     [
         pytest.param(
             "leader-workers/checkpoint-ahead-of-disk",
-            "chaosctl.patterns.applications.leader_workers.leader",
+            "chaosctl.patterns.composite.leader_workers.leader",
             "LeaderTerm.ship_checkpoints",
             "skip a sync",
             id="checkpoint is sent before it is on disk",

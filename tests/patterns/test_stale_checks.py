@@ -9,10 +9,10 @@ import pytest
 
 from chaosctl import ErrorCode, RpcError
 from chaosctl.node.clock import ForwardClock
-from chaosctl.patterns.applications.leader_workers import protocol
-from chaosctl.patterns.applications.leader_workers.leader import LeaderTerm
-from chaosctl.patterns.applications.leader_workers.supervisor import Supervisor
-from chaosctl.patterns.applications.leader_workers.worker import Worker
+from chaosctl.patterns.composite.leader_workers import protocol
+from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
+from chaosctl.patterns.composite.leader_workers.supervisor import Supervisor
+from chaosctl.patterns.composite.leader_workers.worker import Worker
 from chaosctl.patterns.consensus import paxos, raft
 from chaosctl.patterns.consensus.state_machine import LeaderIs
 from chaosctl.patterns.elections import bully, lease, raft_election, ring

@@ -10,9 +10,9 @@ import pytest
 from chaosctl.analysis.history.calls import successful_calls
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.leader import LeaderTerm
-from chaosctl.patterns.applications.leader_workers.protocol import LeaderWorkersOptions, SteppedDown, View
-from chaosctl.patterns.applications.leader_workers.table import TaskTable
+from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
+from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions, SteppedDown, View
+from chaosctl.patterns.composite.leader_workers.table import TaskTable
 from chaosctl.support.units import to_ns
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.node.messages import RpcError
-from chaosctl.patterns.applications.split_brain import (
+from chaosctl.patterns.composite.split_brain import (
     Account,
     Append,
     Appended,

@@ -11,7 +11,7 @@ assignments of one task, so that a worker can ignore an assignment that is repea
 from dataclasses import dataclass
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.protocol import (
+from chaosctl.patterns.composite.leader_workers.protocol import (
     NO_FENCE,
     Assign,
     Done,

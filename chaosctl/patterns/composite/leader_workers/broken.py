@@ -1,10 +1,10 @@
 """Broken variants: common bugs with leaders and workers; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.protocol import Entry, HeldTask
-from chaosctl.patterns.applications.leader_workers.supervisor import Supervisor
-from chaosctl.patterns.applications.leader_workers.table import TaskTable
-from chaosctl.patterns.applications.leader_workers.worker import Worker
+from chaosctl.patterns.composite.leader_workers.protocol import Entry, HeldTask
+from chaosctl.patterns.composite.leader_workers.supervisor import Supervisor
+from chaosctl.patterns.composite.leader_workers.table import TaskTable
+from chaosctl.patterns.composite.leader_workers.worker import Worker
 
 
 class VolatileTable(TaskTable):

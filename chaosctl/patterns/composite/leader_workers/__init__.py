@@ -18,10 +18,10 @@ arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py 
 """
 
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Variants
-from chaosctl.patterns.applications.leader_workers.arbiter import Arbiter
-from chaosctl.patterns.applications.leader_workers.protocol import LeaderWorkersOptions
-from chaosctl.patterns.applications.leader_workers.supervisor import Supervisor
-from chaosctl.patterns.applications.leader_workers.worker import Worker
+from chaosctl.patterns.composite.leader_workers.arbiter import Arbiter
+from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions
+from chaosctl.patterns.composite.leader_workers.supervisor import Supervisor
+from chaosctl.patterns.composite.leader_workers.worker import Worker
 
 
 def place_roles(nodes: list[str]) -> Placement:
@@ -50,7 +50,7 @@ LEADER_WORKERS = Pattern(
     leader_event="became_leader",
     stepped_down_event="stepped_down",
     settle=1.0,  # Seconds without requests, in which tasks can finish before clients read for the last time.
-    broken=Variants("chaosctl.patterns.applications.leader_workers.broken:BROKEN"),
+    broken=Variants("chaosctl.patterns.composite.leader_workers.broken:BROKEN"),
     tolerates=(*CRASH_RECOVERY, "clock-drift", "clock-jump"),
     swarm={
         "system.options.standby": ["hot", "cold"],

@@ -18,8 +18,8 @@ from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.pattern import majority
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.leader import LeaderTerm
-from chaosctl.patterns.applications.leader_workers.protocol import (
+from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
+from chaosctl.patterns.composite.leader_workers.protocol import (
     Accept,
     Append,
     AppendOk,
@@ -44,7 +44,7 @@ from chaosctl.patterns.applications.leader_workers.protocol import (
     Told,
     View,
 )
-from chaosctl.patterns.applications.leader_workers.table import CopyVersion, TaskTable
+from chaosctl.patterns.composite.leader_workers.table import CopyVersion, TaskTable
 from chaosctl.patterns.elections.suspicion import Suspicion
 
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.requests import on_behalf_of
 from chaosctl.node.role import MessageT, Role
-from chaosctl.patterns.applications.leader_workers.protocol import (
+from chaosctl.patterns.composite.leader_workers.protocol import (
     Accept,
     Ask,
     Audit,

@@ -13,7 +13,7 @@ then take over with an old table. Instead, it asks the arbiters to save a view w
 standby until a quorum has done so.
 """
 
-from chaosctl.patterns.applications.leader_workers.protocol import View, ViewId
+from chaosctl.patterns.composite.leader_workers.protocol import View, ViewId
 
 
 class Roster:

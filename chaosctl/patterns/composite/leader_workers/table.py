@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.role import Role, Store
-from chaosctl.patterns.applications.leader_workers.protocol import Entry, Fence, HeldTask, LeaderWorkersOptions
+from chaosctl.patterns.composite.leader_workers.protocol import Entry, Fence, HeldTask, LeaderWorkersOptions
 
 LATE_PENALTY_S = 1.0
 """Seconds for which a worker that was late gets no task, unless it finishes one."""

@@ -21,7 +21,7 @@ from itertools import chain
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import Error, ErrorCode, RpcError
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.leader_workers.protocol import (
+from chaosctl.patterns.composite.leader_workers.protocol import (
     Accept,
     Append,
     AppendOk,
@@ -53,8 +53,8 @@ from chaosctl.patterns.applications.leader_workers.protocol import (
     TaskAccepted,
     View,
 )
-from chaosctl.patterns.applications.leader_workers.roster import Roster
-from chaosctl.patterns.applications.leader_workers.table import Schedule, TaskTable
+from chaosctl.patterns.composite.leader_workers.roster import Roster
+from chaosctl.patterns.composite.leader_workers.table import Schedule, TaskTable
 
 POLLS_PER_HEARTBEAT = 4
 """How often a new leader looks whether it is ready, within the time `heartbeat`."""

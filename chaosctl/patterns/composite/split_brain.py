@@ -542,7 +542,7 @@ SPLIT_BRAIN = Pattern(
     stepped_down_event="stepped_down",
     election_messages=("election", "answer", "coordinator"),
     grace=1.0,
-    broken=Variants("chaosctl.patterns.applications.split_brain_broken:BROKEN"),
+    broken=Variants("chaosctl.patterns.composite.split_brain_broken:BROKEN"),
     # Not "duplicate-request": after a restart, a node may refuse the copy of a request that it had passed on.
     tolerates=("crash-all", *ASYNCHRONY, "clock-drift", "clock-jump"),
     swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.tie_breaker": ["", "n1"]},

@@ -2,7 +2,7 @@
 
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
-from chaosctl.patterns.applications.split_brain import Account, Append, Have
+from chaosctl.patterns.composite.split_brain import Account, Append, Have
 
 
 class AnswersFirst(Account):
