@@ -26,9 +26,9 @@ import msgspec
 
 from benchmarks.rows import Row, Size
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.exploration import ApplicationExploration
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.analysis.history.trials import TrialEnded
+from chaosctl.applications.records.exploration import ApplicationExploration
+from chaosctl.applications.records.trials import TrialEnded
 from chaosctl.services.linux.process_tree import descendants
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode

@@ -23,12 +23,13 @@ from threading import Lock
 import msgspec
 import trio
 
-from chaosctl.analysis.history.files.exploration import ApplicationExploration
 from chaosctl.analysis.history.files.findings import CheckResult, Verdict
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.checking import check_history
 from chaosctl.analysis.importing.inference import HistoryOptions
+from chaosctl.applications.records.exploration import ApplicationExploration
+from chaosctl.applications.search import explore_application
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.values import toml_text
@@ -38,7 +39,6 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.slow_motion import run_slow_enough
-from chaosctl.search.application import explore_application
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput

@@ -12,7 +12,6 @@ import msgspec
 import typer
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, Search, read_search
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.folder import METRICS_FILE, VERDICT_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import find_runs
@@ -21,6 +20,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.importing.checking import CheckedHistory, check_history
 from chaosctl.analysis.importing.inference import HistoryOptions
 from chaosctl.analysis.verdict.decide import judge
+from chaosctl.applications.records.exploration import ApplicationExploration, Search, read_search
 from chaosctl.cli.options import Overrides, RecordedResults
 from chaosctl.cli.output import print_json
 from chaosctl.cli.progress import showing_progress
@@ -190,7 +190,7 @@ def _check_run(folder: Path, overrides: list[str], *, write: bool) -> StoredRun:
 
 def _check_exploration(folder: Path, search: Search, overrides: list[str], *, write: bool) -> ApplicationExploration:
     """Judge the trials of an exploration again, and with `write` save the result."""
-    from chaosctl.search.application import check_exploration, save_exploration  # noqa: PLC0415 - slow to import.
+    from chaosctl.applications.search import check_exploration, save_exploration  # noqa: PLC0415 - slow to import.
     from chaosctl.search.recorded import current_expectations  # noqa: PLC0415 - slow to import.
 
     exploration = check_exploration(folder, search, current_expectations(folder, search, overrides))

@@ -10,11 +10,12 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.exploration import ApplicationExploration
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE
 from chaosctl.analysis.history.files.origin import Origin, write_origin
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.applications.records.exploration import ApplicationExploration
+from chaosctl.applications.search import explore_application, noting_signals
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
 from chaosctl.cli.output import (
     file_for_github,
@@ -34,7 +35,6 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.reports.searches import explore_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import plan_of
-from chaosctl.search.application import explore_application, noting_signals
 from chaosctl.search.explore import ExploreOptions, as_document, write_files
 from chaosctl.search.explore import explore as explore_schedules
 from chaosctl.search.explore.schedule_job import try_schedule
@@ -134,7 +134,7 @@ def _show_findings(
     folder = Path(exploration.folder)
     print_exploration(exploration, folder, as_json=as_json, show_all=show_all)
     if in_github():
-        from chaosctl.reports.ci import findings  # noqa: PLC0415 - slow to import.
+        from chaosctl.applications.reports import ci as findings  # noqa: PLC0415 - slow to import.
 
         report_to_github(
             findings.annotations(exploration, file_for_github(file), github_repository()),

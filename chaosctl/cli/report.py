@@ -13,7 +13,6 @@ from typing import Annotated
 import msgspec
 import typer
 
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.folder import (
     HTML_INDEX_FILE,
     HTML_REPORT_FILE,
@@ -25,6 +24,7 @@ from chaosctl.analysis.history.files.origin import distinct_name, newest_of_each
 from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command, runs_of
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun, is_unexpected, read_run
+from chaosctl.applications.records.exploration import ApplicationExploration, read_exploration
 from chaosctl.cli.options import RecordedResults, parse_seconds
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.cli.progress import showing_progress
@@ -159,8 +159,8 @@ def print_exploration(
     show_all: bool = False,
 ) -> None:
     """Print what `explore` has found in an application, whose first run is in `folder`."""
-    from chaosctl.reports.ci import findings  # noqa: PLC0415 - slow to import.
-    from chaosctl.reports.searches import findings_text  # noqa: PLC0415 - slow to import.
+    from chaosctl.applications.reports import ci as findings  # noqa: PLC0415 - slow to import.
+    from chaosctl.applications.reports import findings_text  # noqa: PLC0415 - slow to import.
 
     if as_json:
         print_json(msgspec.to_builtins(exploration))

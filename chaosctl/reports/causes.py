@@ -20,8 +20,8 @@ from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocumen
 from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.trials import TrialEnded
 from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.applications.records.trials import TrialEnded
 from chaosctl.experiment.model import POWER_CUT
 from chaosctl.experiment.services.workloads import PROMISES, promises_for, why_it_forgets
 from chaosctl.reports.formatting import format_rounded

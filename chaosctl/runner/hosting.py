@@ -28,7 +28,7 @@ from chaosctl.support import garbage_collector, progress
 from chaosctl.support.units import NS_PER_S
 
 if TYPE_CHECKING:
-    from chaosctl.runner.trials.driver import TrialQueue
+    from chaosctl.applications.execution.driver import TrialQueue
 
 
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.

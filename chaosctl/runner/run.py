@@ -27,7 +27,7 @@ from chaosctl.runner.result import RunResult, RunStatus, make_recording
 from chaosctl.support.errors import BadInput, require_real_processes
 
 if TYPE_CHECKING:
-    from chaosctl.runner.trials.driver import TrialQueue
+    from chaosctl.applications.execution.driver import TrialQueue
 
 Watcher = Callable[[Conductor], Awaitable[None]]
 """Displays a run while it is in progress, and is cancelled at its end."""

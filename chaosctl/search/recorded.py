@@ -14,9 +14,9 @@ from functools import partial
 from pathlib import Path
 from typing import ClassVar
 
-from chaosctl.analysis.history.files.exploration import Search
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
+from chaosctl.applications.records.exploration import Search
 from chaosctl.experiment.compose.starter import read_experiment_file
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import ExpectTable, Experiment

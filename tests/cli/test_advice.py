@@ -34,10 +34,10 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/compare_answer.py": "compare",
     "reports/searches/compare_text.py": "compare",
     "reports/searches/explore_text.py": "explore",
-    "reports/searches/findings_text.py": "explore report check",
+    "applications/reports/findings_text.py": "explore report check",
     "reports/searches/sweep_text.py": "sweep",
     "runner/planning.py": "run",  # It records the options of a run.
-    "search/application/": "explore",
+    "applications/search/": "explore",
     "search/pool/dask.py": "sweep explore compare",
     "search/compare/columns.py": "compare",
 }

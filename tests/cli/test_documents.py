@@ -7,7 +7,7 @@ import jsonschema
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding, TriedRequest
+from chaosctl.applications.records.exploration import ApplicationExploration, Finding, TriedRequest
 from chaosctl.cli.app import COMMANDS, app
 from tests.conftest import SHORT_PAXOS
 

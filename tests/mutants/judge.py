@@ -8,12 +8,22 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from chaosctl.analysis import trials
+from chaosctl.applications import oracle as trials
 from tests.conftest import HANG_TIMEOUT_S, HERE
 
 MODULES = [f"{trials.__name__}.{module.name}" for module in pkgutil.iter_modules(trials.__path__)]
 
-PYTEST = ["-m", "pytest", "tests/analysis/trials", "-x", "-q", "--tb=no", "--assert=plain", "-p", "no:cacheprovider"]
+PYTEST = [
+    "-m",
+    "pytest",
+    "tests/applications/oracle",
+    "-x",
+    "-q",
+    "--tb=no",
+    "--assert=plain",
+    "-p",
+    "no:cacheprovider",
+]
 
 
 def first_failure(sources: dict[str, str]) -> str | None:

@@ -13,7 +13,9 @@ import re
 import pytest
 from rich.console import Console
 
-from chaosctl.analysis.history.files.exploration import (
+from chaosctl.analysis.history.files.folder import write_json
+from chaosctl.analysis.history.request_flow import request_flow, trial_flow
+from chaosctl.applications.records.exploration import (
     EXPLORATION_FILE,
     ApplicationExploration,
     Finding,
@@ -21,9 +23,7 @@ from chaosctl.analysis.history.files.exploration import (
     Statement,
     TriedRequest,
 )
-from chaosctl.analysis.history.files.folder import write_json
-from chaosctl.analysis.history.request_flow import request_flow, trial_flow
-from chaosctl.analysis.history.trials import StackFrame
+from chaosctl.applications.records.trials import StackFrame
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.diagram import ROWS

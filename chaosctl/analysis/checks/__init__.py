@@ -51,7 +51,7 @@ CHECKS: dict[str, str] = {
     "progress": "chaosctl.analysis.checks.liveness.progress:Progress",
     "answers": "chaosctl.analysis.checks.liveness.answers:Answers",
     "durable-answers": "chaosctl.analysis.checks.liveness.answers:DurableAnswers",
-    "changes": "chaosctl.analysis.checks.transactions.changes:Changes",
+    "changes": "chaosctl.applications.oracle.run_check:Changes",
     "effects": "chaosctl.analysis.checks.transactions.effects:Effects",
     # Maelstrom's workloads, counters, caches and queues.
     "echo": "chaosctl.analysis.checks.data_types.stateless:Echo",

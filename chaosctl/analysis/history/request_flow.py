@@ -24,9 +24,9 @@ from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow, MessageRow
-from chaosctl.analysis.history.trials import Sampled, Trial, TrialEnded, WarmedUp
-from chaosctl.analysis.trials.judge import judge_trials
-from chaosctl.analysis.trials.normal import bare_name, is_like
+from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.oracle.normal import bare_name, is_like
+from chaosctl.applications.records.trials import Sampled, Trial, TrialEnded, WarmedUp
 
 CLIENT = "client"
 

@@ -36,7 +36,6 @@ from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NO_REPLY_ERRORS, NOT_SENT, FaultRow
-from chaosctl.analysis.history.trials import WarmedUp
 from chaosctl.analysis.verdict.advice import (
     advice_for_more_operations,
     advice_on_failures,
@@ -47,6 +46,7 @@ from chaosctl.analysis.verdict.advice import (
 from chaosctl.analysis.verdict.machine import describe_busy_machine
 from chaosctl.analysis.verdict.overload import OVERLOADED, why_still_overloaded
 from chaosctl.analysis.verdict.steady_state import why_not_steady
+from chaosctl.applications.records.trials import WarmedUp
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""

@@ -16,11 +16,11 @@ if its result is unexpected:
 from collections.abc import Mapping
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
-from chaosctl.analysis.history.files.exploration import read_exploration
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.applications.records.exploration import read_exploration
+from chaosctl.applications.reports import ci as findings
 from chaosctl.reports import summary
-from chaosctl.reports.ci import findings
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.story import story_of

@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import TypeVar
 from urllib.parse import quote
 
-from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, read_exploration
 from chaosctl.analysis.history.files.folder import (
     BASELINE_FILE,
     HTML_INDEX_FILE,
@@ -39,6 +38,7 @@ from chaosctl.analysis.history.files.search_documents import (
     SweepDocument,
 )
 from chaosctl.analysis.history.files.stored_run import is_unexpected, read_run
+from chaosctl.applications.records.exploration import EXPLORATION_FILE, read_exploration
 from chaosctl.reports.html import page, trends
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.explore_page import explore_page

@@ -15,12 +15,13 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from chaosctl.analysis.history.calls import workload_calls
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
+from chaosctl.applications.records.exploration import ApplicationExploration, read_exploration
+from chaosctl.applications.reports import findings_text
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import LEFT_OUT, fact_rows, facts_of
@@ -28,7 +29,7 @@ from chaosctl.reports.highlights import Highlight, metric_highlight, side_highli
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import figure_of_request, figure_of_run
-from chaosctl.reports.searches import baseline_text, findings_text
+from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.story import Story, story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.errors import ExitCode

@@ -21,8 +21,8 @@ from chaosctl.support.errors import RunError
 from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
+    from chaosctl.applications.execution.driver import TrialQueue
     from chaosctl.runner.runtimes.processes import Processes
-    from chaosctl.runner.trials.driver import TrialQueue
 
 MAX_QUOTED_CHARS = 60
 """How much of a malformed line is quoted if the system does not start."""

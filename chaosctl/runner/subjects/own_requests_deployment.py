@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING
 import trio
 
 from chaosctl.analysis.history.event_types.runner import RateChosen
+from chaosctl.applications.execution.changes import ChangeWatcher
+from chaosctl.applications.execution.client import TrialClient
+from chaosctl.applications.execution.driver import TrialQueue, Trials
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.copies import Copies
@@ -22,9 +25,6 @@ from chaosctl.runner.health import Serving
 from chaosctl.runner.preflight import try_application
 from chaosctl.runner.subjects.deployment import Driver, Parts
 from chaosctl.runner.subjects.service_deployment import ServiceDeployment
-from chaosctl.runner.trials.changes import ChangeWatcher
-from chaosctl.runner.trials.client import TrialClient
-from chaosctl.runner.trials.driver import TrialQueue, Trials
 from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.services.linux.carrier import Carrier
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from chaosctl.analysis.history.records import FaultRow
+from chaosctl.applications.execution.driver import TrialQueue
 from chaosctl.experiment.model import ServiceTable
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
@@ -23,7 +24,6 @@ from chaosctl.runner.cluster.members import ANSWERS_WITH_ERRORS
 from chaosctl.runner.preflight import WorkloadPreflight
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.subjects.deployment import Deployment, Driver, Parts
-from chaosctl.runner.trials.driver import TrialQueue
 from chaosctl.services.adapter.instructions import once_node
 from chaosctl.services.linux.carrier import Carrier, Run
 from chaosctl.services.linux.power_cut import can_lose_power, sync_disk

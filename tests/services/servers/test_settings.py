@@ -5,7 +5,7 @@ import pytest
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_on_processes
 from chaosctl.support.errors import BadInput
-from tests.runner.trials.test_scenarios import require
+from tests.applications.execution.test_scenarios import require
 
 
 def plan_with(folder, kind, *settings):

@@ -1,0 +1,222 @@
+"""Learns what an application does by itself, such as a poll or the tick of a timer. That is no request's work.
+
+The test is always the same: send nothing, and see whether it happens anyway. The first watch is short, and misses slow
+timers. So a write without any request's ID is tested later, when it turns up in a sample or a trial.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from itertools import pairwise
+from typing import NamedTuple
+
+from chaosctl.applications.execution.client import MessageKind
+from chaosctl.applications.execution.samples import MIN_WORK_PAUSE_NS, Sampler
+from chaosctl.applications.oracle.normal import is_among
+from chaosctl.applications.records.trials import Change
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+IDLE_NS = 2200 * NS_PER_MS
+"""How long the idle application is watched at first: two rounds of a poll that runs once a second."""
+
+MAX_IDLE_WATCHES = 4
+
+MAX_DRAIN_NS = 180 * NS_PER_S
+"""How long a program may work off a table after its start, such as a list of migrations."""
+
+MAX_PERIOD_NS = 65 * NS_PER_S
+"""How long the next tick of a timer is waited for at most. Many run once a minute."""
+
+PAUSE_FACTOR = 1.5
+"""A silence counts as the end of the work if it is this much longer than any that was seen during work."""
+
+
+class Watch(NamedTuple):
+    """What happened while no request was sent."""
+
+    messages: list[LabelledMessage]
+    changes: list[Change]
+
+    @property
+    def has_work(self) -> bool:
+        return any(message.ids and message.commits for message in self.messages)
+
+    @property
+    def drained_tables(self) -> set[str]:
+        """Those that have lost rows and gained none, which cannot go on for ever."""
+        filled = {each.table for each in self.changes if each.verb == "new"}
+        return {each.table for each in self.changes if (each.store, each.verb) == ("table", "gone")} - filled
+
+
+class Idle(NamedTuple):
+    """What an instance has learned about the idle application."""
+
+    kinds: set[MessageKind]
+    changes: list[Change]
+    polled: list[str]
+    work_pause_ns: int
+
+
+class Background:
+    """Tells the sampler's client which messages to overlook, and its judge which changes."""
+
+    def __init__(self, sampler: Sampler) -> None:
+        self.polls: defaultdict[str, set[MessageKind]] = defaultdict(set)
+        """The calls that each node has repeated during the first watch."""
+        self._tested: set[MessageKind] = set()
+        self._is_idle_at_once = False
+        self._sampler = sampler
+        self._client = sampler.client
+        self._clock = sampler.client.clock
+        self._warm_up = sampler.judge.warm_up
+
+    async def watch_first(self) -> None:
+        """Learn the polls and the fast timers, and how long work may pause. Raises RunError."""
+        sampler, client = self._sampler, self._client
+        watch = await self._watch_after_work()
+        if sampler.watcher.error:
+            raise RunError(sampler.watcher.error)
+        self._learn(watch)
+        calls = Counter((each.source, client.kind_of(each)) for each in watch.messages if not each.is_answer)
+        for (node, kind), count in calls.items():
+            if count > 1:
+                self.polls[node].add(kind)
+        self._learn_pause(round(PAUSE_FACTOR * self._poll_pause_ns(watch.messages)))
+
+    def for_other_instances(self) -> Idle | None:
+        """Return None if each must watch for itself: to wait for late work, or to see which of its replicas leads."""
+        if not self._is_idle_at_once or any(nodes[1:] for nodes in self._client.system.replicas().values()):
+            return None
+        warm_up = self._warm_up
+        return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.polled, self._sampler.work_pause_ns)
+
+    async def adopt(self, idle: Idle) -> bool:
+        """Take what another instance has learned, and return True, if one round of its polls shows nothing else."""
+        await self._clock.sleep(MIN_WORK_PAUSE_NS)
+        watch = await self.watch_for(set(), idle.work_pause_ns)
+        has_new_kind = not idle.kinds.issuperset(map(self._client.kind_of, watch.messages))
+        has_new_table = not {each.table for each in watch.changes} <= {each.table for each in idle.changes}
+        if self._sampler.watcher.error or watch.has_work or has_new_kind or has_new_table:
+            return False
+        self._client.background_kinds |= idle.kinds
+        self._warm_up.idle_changes += idle.changes
+        self._warm_up.polled = idle.polled
+        self._learn(watch)
+        self._learn_pause(idle.work_pause_ns)
+        return True
+
+    def _learn_pause(self, least_ns: int) -> None:
+        self._sampler.work_pause_ns = max(MIN_WORK_PAUSE_NS, least_ns, round(PAUSE_FACTOR * self._work_pause_ns()))
+        self._warm_up.work_pause_s = self._sampler.work_pause_ns / NS_PER_S
+
+    def possible_ticks(self, messages: list[LabelledMessage]) -> dict[MessageKind, set[str]]:
+        """Return the unknown kinds of commits without a request's ID, with the tables, keys or stubs they write to."""
+        client = self._client
+        written: defaultdict[tuple[int, int], set[str]] = defaultdict(set)
+        ticks: dict[MessageKind, set[str]] = {}
+        for message in messages:
+            names = written[message.connection, message.exchange]
+            names.update(map(client.name_of, message.writes))
+            if message.commits and not (message.is_answer or message.ids or client.is_background(message)):
+                kind = client.kind_of(message)
+                ticks.setdefault(kind, set()).update(names or [kind.dest])
+        return ticks
+
+    def untested_ticks(self, wrong_tables: list[str]) -> set[MessageKind]:
+        """Return the possible ticks in a trial that wrote to one of these tables, and to none that a request writes."""
+        messages = [message for request in self._warm_up.requests for message in request.messages]
+        used = {name for message in messages for name in (*message.writes, message.dest)}
+        return {
+            kind
+            for kind, written in self.possible_ticks(self._client.messages_since(0)).items()
+            if used.isdisjoint(written) and any(is_among(table, written) for table in wrong_tables)
+        } - self._tested
+
+    async def test_ticks(self, ticks: set[MessageKind]) -> None:
+        """Learn those that come again without a request. Only programs that have met no fault may teach that."""
+        self._tested |= ticks
+        # A timer that has ticked has a shorter period than the run has lasted, with the start of its programs.
+        timeout_ns = min(MAX_PERIOD_NS, round(PAUSE_FACTOR * self._clock.now_ns()))
+        messages = (message for request in self._warm_up.requests for message in request.messages)
+        usual = {MessageKind(message.source, message.dest, message.label) for message in messages}
+        self.learn_timers(await self.watch_for(ticks, timeout_ns), ticks, usual)
+
+    async def watch_for(self, kinds: set[MessageKind], timeout_ns: int) -> Watch:
+        """Watch until each of these kinds has come, or else for the whole time."""
+        sampler, client = self._sampler, self._client
+        await sampler.watcher.begin(set())
+        since_ns = self._clock.now_ns()
+        if kinds:
+            await client.wait_for_messages(since_ns, list(kinds), timeout_ns)
+            await client.wait_for_quiet()
+        else:
+            await self._clock.sleep(timeout_ns)
+        changes = sampler.redactor.redact(await sampler.watcher.read())
+        return Watch(client.messages_since(since_ns), changes)
+
+    def learn_timers(self, watch: Watch, ticks: set[MessageKind], kinds_of_requests: set[MessageKind]) -> None:
+        """Learn these commits of a watch with their transactions, but no kind of message that requests cause too."""
+        kind_of = self._client.kind_of
+        exchanges = {(each.connection, each.exchange) for each in watch.messages if kind_of(each) in ticks}
+        messages = [each for each in watch.messages if (each.connection, each.exchange) in exchanges]
+        written = {name for names in self.possible_ticks(messages).values() for name in names}
+        changes = [each for each in watch.changes if is_among(each.table, written)]
+        self._learn(Watch([each for each in messages if kind_of(each) not in kinds_of_requests], changes))
+
+    def _learn(self, watch: Watch) -> None:
+        client, warm_up = self._client, self._warm_up
+        client.background_kinds.update(map(client.kind_of, watch.messages))
+        warm_up.idle_changes += watch.changes
+        warm_up.polls = sorted({(kind.source, kind.dest) for kind in client.background_kinds})
+        touched = {name for message in watch.messages for name in message.reads | message.writes}
+        warm_up.polled = sorted(touched.union(warm_up.polled))
+
+    async def _watch_after_work(self) -> Watch:
+        """Return the first watch that has no late work of the requests so far."""
+        services = self._client.system.services.values()
+        has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
+        settle_ns = self._sampler.application.settle_ns  # A worker's task may be silent for that long.
+        length_ns = max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
+        await self._clock.sleep(MIN_WORK_PAUSE_NS)
+        earlier_tables: set[str] | None = None
+        drained: set[str] = set()
+        self._is_idle_at_once = True
+        for _ in range(MAX_IDLE_WATCHES):
+            watch = await self.watch_for(set(), length_ns)
+            if drained & watch.drained_tables:
+                self._is_idle_at_once = False
+                watch = await self._watch_after_draining(drained & watch.drained_tables, length_ns)
+            drained |= watch.drained_tables
+            tables = {change.table for change in watch.changes if not change.expires}
+            self._is_idle_at_once &= not watch.has_work and earlier_tables in (None, tables)
+            if (not tables and not watch.has_work) or tables == earlier_tables:
+                break
+            earlier_tables = tables
+        return watch
+
+    async def _watch_after_draining(self, tables: set[str], length_ns: int) -> Watch:
+        """Work that falls into every sample and then ends would look like work that later requests have lost."""
+        calm_count = 0
+        while True:
+            watch = await self.watch_for(set(), length_ns)
+            calm_count = 0 if tables & watch.drained_tables else calm_count + 1
+            if calm_count > 1 or self._clock.now_ns() > MAX_DRAIN_NS:
+                return watch
+
+    def _work_pause_ns(self) -> int:
+        """Return the longest silence in the work that went on after the last answer to a client."""
+        activity = self._client.activity_since(0)
+        answered_ns = max(message.time_ns for message in activity if not message.connection)  # Clients have none.
+        return longest_pause_ns(message for message in activity if message.time_ns >= answered_ns)
+
+    def _poll_pause_ns(self, idle_messages: list[LabelledMessage]) -> int:
+        """Return the interval of the slowest poll, up to `IDLE_NS`. One that was seen only once counts as that slow."""
+        polls: defaultdict[MessageKind, list[LabelledMessage]] = defaultdict(list)
+        for message in idle_messages:
+            polls[self._client.kind_of(message)].append(message)
+        return min(IDLE_NS, max((longest_pause_ns(poll) or IDLE_NS for poll in polls.values()), default=0))
+
+
+def longest_pause_ns(messages: Iterable[LabelledMessage]) -> int:
+    return max((later.time_ns - earlier.time_ns for earlier, later in pairwise(messages)), default=0)

@@ -1,0 +1,110 @@
+"""Waits for the second phase of two-phase commits.
+
+A prepared branch keeps its locks, and shows in no table, until a program commits it or rolls it back. That survives any
+crash. So a trial is not over while one of its branches is prepared. The application's recovery gets the same time as
+any late work. What is left then is *in doubt*, and we roll it back, so that it blocks no later trial.
+"""
+
+from chaosctl.applications.execution.client import TrialClient
+from chaosctl.applications.records.trials import InDoubt, Trial, WarmUp
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.application.waiting import Unfinished, wait_for_work
+from chaosctl.services.servers.queries import BranchesQuery
+from chaosctl.services.traffic.labels import BRANCH_COMMITS, prepares_branch
+from chaosctl.support.units import NS_PER_S, to_ns
+
+IN_DOUBT = "in doubt"
+"""Among the known causes: a branch has had the whole time."""
+
+MAX_ROUNDS = 5
+"""A request that has waited for the locks of one branch may leave the next."""
+
+_Branch = tuple[str, str]
+"""A server, and an ID there."""
+
+
+class Branches:
+    """The prepared branches of an application. Only servers whose traffic has shown one are asked."""
+
+    def __init__(self, application: Application, client: TrialClient, warm_up: WarmUp) -> None:
+        self.error = ""
+        """Why the last reading failed, if it did."""
+        self._application = application
+        self._client = client
+        self._warm_up = warm_up
+        self._ids: dict[str, list[str]] = {}
+        self._earlier: set[_Branch] = set()
+        self._slowest_recovery_ns = 0
+
+    async def begin(self) -> None:
+        """Overlook those that are prepared now: the next request is not to blame for them."""
+        self._earlier = await self._ask(BranchesQuery())
+
+    async def read(self) -> set[_Branch]:
+        """Return those since `begin` that the application must end by itself."""
+        return set() if self._are_ended_by_client() else await self._ask(BranchesQuery()) - self._earlier
+
+    async def wait(self, trial: Trial, known_causes: set[str]) -> None:
+        """Wait until they have ended. If they do not, note that in the trial."""
+        for _ in range(MAX_ROUNDS):
+            if trial.in_doubt or not (branches := await self.read()):
+                return
+            trial.in_doubt = await self._wait_for(branches, is_hasty=IN_DOUBT in known_causes)
+            if trial.in_doubt:
+                trial.is_cut_short = not trial.in_doubt.is_proven
+                known_causes.add(IN_DOUBT)
+
+    async def clean_up(self, trial: Trial) -> bool:
+        """Roll back what no program will end after this trial. Return whether that has worked."""
+        if not (trial.in_doubt or self._are_ended_by_client()):
+            return True
+        for _ in range(MAX_ROUNDS):
+            await self._ask(BranchesQuery(roll_back=True))
+            await self._client.wait_for_quiet()
+            if not await self._ask(BranchesQuery()):
+                return True
+        return False
+
+    async def _wait_for(self, branches: set[_Branch], *, is_hasty: bool) -> InDoubt | None:
+        clock, application = self._client.clock, self._application
+        patience_ns = to_ns(application.experiment.expect.deadline or 0) or application.timeout_ns
+        if is_hasty:  # A recovery that forgets some branches may still end others.
+            patience_ns = min(patience_ns, max(application.settle_ns, 2 * self._slowest_recovery_ns))
+
+        async def look() -> Unfinished | None:
+            branches.intersection_update(await self.read())
+            return Unfinished(patience_ns) if branches else None
+
+        since_ns = clock.now_ns()
+        await wait_for_work(clock, look)
+        if not branches:
+            self._slowest_recovery_ns = max(self._slowest_recovery_ns, clock.now_ns() - since_ns)
+            await self._client.wait_for_quiet()
+        if self.error or not branches:
+            return None
+        servers = sorted({server for server, _id in branches})
+        return InDoubt(servers=servers, waited_s=patience_ns / NS_PER_S, is_proven=not is_hasty)
+
+    async def _ask(self, query: BranchesQuery) -> set[_Branch]:
+        """Return all branches. A server that does not answer keeps those that it had."""
+        self.error = ""
+        for server in self._servers():
+            result = await self._application.queries.run(query, server)
+            if result.error:
+                self.error = f"the prepared transactions of {server} cannot be read: {result.error}"
+            else:
+                self._ids[server] = result.rows
+        return {(server, each) for server, ids in self._ids.items() for each in ids}
+
+    def _servers(self) -> list[str]:
+        client, readable = self._client, self._application.queries.services_that_answer("branches")
+        usual = [message for request in self._warm_up.requests for message in request.messages]
+        used = {each.dest for each in usual if prepares_branch(each.label)}
+        used |= {client.service_of(each.dest) for each in client.messages_since(0) if prepares_branch(each.label)}
+        has_pooler = not used.issubset(readable)  # Any server may be behind it.
+        return [name for name in readable if name in used or name in self._ids or has_pooler]
+
+    def _are_ended_by_client(self) -> bool:
+        """Return whether the scenario is the coordinator: one of its requests ends what another has prepared."""
+        labels = ({each.label for each in request.messages} for request in self._warm_up.requests)
+        return any(each.intersection(BRANCH_COMMITS) and not any(map(prepares_branch, each)) for each in labels)

@@ -1,0 +1,381 @@
+"""Watches what an application changes: its rows and Redis keys, the calls to its stubs, and its declared effects.
+
+A server sends its tables in numbered *parts*, and after the first reading only those that have changed.
+"""
+
+import re
+import time
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator
+from copy import copy
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from itertools import groupby, islice, zip_longest
+from urllib.parse import parse_qsl, unquote
+
+import msgspec
+import trio
+
+from chaosctl.applications.execution.client import TrialClient
+from chaosctl.applications.execution.stages import RowName, Stages
+from chaosctl.applications.oracle.normal import bare_name, is_among
+from chaosctl.applications.oracle.rows import CALL_LABEL, NEW_ROW, Flattener, Row, Trait
+from chaosctl.applications.oracle.views import LONG_STEP_S
+from chaosctl.applications.records.trials import Cell, Change, Moment
+from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage
+from chaosctl.runner.application.application import Application
+from chaosctl.services.servers.queries import TablesQuery
+from chaosctl.services.servers.tables import TableRows, TablesReading
+from chaosctl.services.traffic.labels import UNREAD_REQUEST, AnswerKind, mask_name
+
+MAX_READ_ATTEMPTS = 3
+"""A reading fails if a table has been dropped, as by a migration in the background. The next one lists them again."""
+
+MAX_CHANGES = 5000
+
+LAST_EXPIRY_S = 2**37
+"""Redis allows later times than Python does."""
+
+FLEETING_S = 90
+"""A trial may outlast a key that expires within this time."""
+
+
+_ChangedRow = tuple[str, Row | None, Row | None]
+"""A table, the old row and the new one."""
+
+
+class ChangeWatcher:
+    """Finds the changes from `begin` until each `read`. It must see every labelled message."""
+
+    def __init__(self, application: Application, client: TrialClient) -> None:
+        self.error = ""
+        """Why the last reading failed, if it did."""
+        self.too_large: set[str] = set()
+        """The tables that are not read."""
+        self.hidden: set[str] = set()
+        """Those that the login may not see."""
+        self.unsettled_ids: set[str] = set()
+        """The earlier requests whose work may still come."""
+        self.stages = Stages(client, self._read_server)
+        self._application = application
+        self._client = client
+        queries = application.queries
+        self._servers = {service: _Server() for service in queries.services_that_answer("tables")}
+        self._redises = set(queries.services_that_answer("redis"))
+        self._stubs = {name for name, service in client.system.services.items() if service.stub}
+        self._stub_messages: list[LabelledMessage] = []
+        self._effects_before: dict[str, list[str]] = {}
+        self._own_ids: Collection[str] = ()
+        self._start_s = time.time()
+        self._flattened: dict[object, Change | None] = {}
+        self._newest_keys: dict[str, float] = {}  # The highest number that is the key of a new row, by table.
+
+    def saw_message(self, message: LabelledMessage) -> None:
+        self.stages.saw_message(message)
+        callee = self._client.service_of(message.source if message.is_answer else message.dest)
+        if callee in self._stubs and message.label != UNREAD_REQUEST:  # One call may take any number of turns.
+            self._stub_messages.append(message)
+
+    def flattener(self) -> Flattener:
+        return Flattener(self._own_ids, self._client.ids, self._start_s, self.unsettled_ids)
+
+    def table_names(self) -> set[str]:
+        sql = [(service, server) for service, server in self._servers.items() if service not in self._redises]
+        return {self._name(service, table) for service, server in sql for table in server.layouts}
+
+    async def count_rows(self) -> Counter[str]:
+        """Read the number of rows in each table, and of Redis keys with each name. Keys that expire do not count."""
+        counts: Counter[str] = Counter()
+        for service, server in self._servers.items():
+            await self._read_server(service)
+            if service in self._redises:
+                counts.update(self._key_name(row) for _table, row in server.rows() if not row["expires"])
+            else:
+                for (table, _number), rows in server.parts.items():
+                    counts[self._name(service, table)] += len(rows)
+        return counts
+
+    async def begin(self, own_ids: Collection[str]) -> None:
+        """Watch from now on. A row that has only other IDs than these belongs to an earlier request."""
+        await self._read_servers()
+        for service, server in self._servers.items():
+            if self._own_ids:  # At first, all rows are new.
+                self._note_new_keys(service, list(islice(server.changed_rows(), MAX_CHANGES)))
+            server.parts_before.clear()
+        self._start_s = time.time()
+        self._flattened.clear()
+        self.stages.clear()
+        self._stub_messages.clear()
+        self._client.sent.clear()
+        self._effects_before = self._application.effects
+        self._own_ids = own_ids
+
+    async def read(self) -> list[Change]:
+        """Return the changes since `begin`, with their secrets. Check `error` afterwards."""
+        await self._read_servers()
+        flattener = self.flattener()
+        changes = [*self._changed_effects(flattener), *self._calls(flattener)]
+        for service, server in self._servers.items():
+            rows = list(islice(server.changed_rows(), MAX_CHANGES + 1))
+            if len(rows) > MAX_CHANGES:
+                self.error = f"more than {MAX_CHANGES:,} rows have changed, such as in {rows[-1][0]}."
+                return []
+            if service not in self._redises:
+                rows = list(_with_updates(rows, server.layouts, flattener))
+            changes += self._changed_rows(service, rows, flattener)
+        return [self._with_newest_rows(change) for change in changes if change]
+
+    def new_times_s(self) -> dict[tuple[str, str], float]:
+        """Return the times that the last reading has found new, by table and path. So is the expiry of a new key."""
+        flattener, times_s = self.flattener(), {}
+        for service, server in self._servers.items():
+            is_redis = service in self._redises
+            for table, old, new in islice(server.changed_rows(), MAX_CHANGES):
+                if new is None or (is_redis and old):
+                    continue
+                name = self._key_name(new) if is_redis else self._name(service, table)
+                before = flattener.cells(old or {})
+                for path, cell in flattener.cells(new).items():
+                    if isinstance(cell, Moment) and cell != before.get(path):
+                        times_s[name, path] = cell.at_s
+        return times_s
+
+    def latest_time_s(self, names: Collection[str]) -> float:
+        """Return the latest time in these tables, or expiry of these keys, as of the last reading. 0 without any."""
+        flattener, times_s = self.flattener(), [0.0]
+        for service, server in self._servers.items():
+            for table, row in server.rows():
+                if is_among(self._key_name(row) if service in self._redises else table, names):
+                    times_s += [cell.at_s for cell in flattener.cells(row).values() if isinstance(cell, Moment)]
+        return max(times_s)
+
+    def _name(self, service: str, table: str) -> str:
+        return f"{service}/{table}" if len(self._servers.keys() - self._redises) > 1 else table
+
+    async def _read_servers(self) -> None:
+        self.error = ""
+
+        async def read_server(service: str) -> None:
+            if error := await self._read_server(service):
+                self.error = f"the tables of {service} cannot be read: {error}"
+
+        async with trio.open_nursery() as nursery:
+            for service in self._servers:
+                nursery.start_soon(read_server, service)
+            self.error = await self._application.refresh() or self.error
+
+    async def _read_server(self, service: str) -> str:
+        """Return why that has failed, or ""."""
+        server = self._servers[service]
+        async with server.lock:
+            for _ in range(MAX_READ_ATTEMPTS):
+                result = await self._application.queries.run(TablesQuery(server.token), service)
+                if not result.error:
+                    reading = msgspec.json.decode(result.document, type=TablesReading)
+                    self.too_large.update(reading.too_large)
+                    self.hidden.update(reading.hidden)
+                    server.update(reading)
+                    rows = islice(server.changed_rows(), MAX_CHANGES) if self._own_ids else ()
+                    self.stages.add((self._row_name(service, table, new), new) for table, _old, new in rows if new)
+                    break
+        return result.error
+
+    def _row_name(self, service: str, table: str, row: Row) -> RowName:
+        columns = ["key"] if service in self._redises else self._servers[service].layouts[table].key
+        return service, table, str([row[column] for column in columns])
+
+    def _changed_effects(self, flattener: Flattener) -> Iterator[Change | None]:
+        for name, ids in self._application.effects.items():
+            before, after = Counter(self._effects_before.get(name, ())), Counter(ids)
+            for listed in (after - before).elements():
+                yield flattener.change("effect", name, None, {"id": listed})
+            for listed in (before - after).elements():
+                yield flattener.change("effect", name, {"id": listed}, None)
+
+    def _changed_rows(self, service: str, rows: list[_ChangedRow], flattener: Flattener) -> Iterator[Change | None]:
+        new_keys = self._note_new_keys(service, rows)
+        fields = self._fields_of_requests(flattener) if rows and service not in self._redises else {}
+        for table, old, new in rows:
+            if service in self._redises:
+                change = self._changed_key(flattener, old, new)
+            elif change := self._flatten(flattener, self._name(service, table), old, new):
+                change.traits = _which_row(self._servers[service].layouts[table], old, new, fields) | change.traits
+                for column, target in self._servers[service].layouts[table].references.items():
+                    if new and column in change.cells:
+                        before, after = map(_as_reference, change.cells[column])
+                        is_new = (bare_name(target), str(new[column])) in new_keys
+                        change.cells[column] = before, NEW_ROW if is_new else after
+                        change.cells.pop(f"{column}.step", None)
+            if change and new:
+                self.stages.describe(change, self._row_name(service, table, new), new, flattener)
+            yield change
+
+    def _flatten(self, flattener: Flattener, table: str, old: Row | None, new: Row | None) -> Change | None:
+        """A wait for late work reads the same rows again and again. Since `begin`, the sets of IDs have only grown."""
+        key = table, repr((old, new)), len(flattener.own_ids), len(flattener.all_ids), len(flattener.unsettled_ids)
+        if key not in self._flattened:
+            if len(self._flattened) > MAX_CHANGES:
+                self._flattened.clear()
+            self._flattened[key] = flattener.change("table", table, old, new)
+        change = self._flattened[key]
+        return change and Change(**{name: copy(value) for name, value in msgspec.structs.asdict(change).items()})
+
+    def _fields_of_requests(self, flattener: Flattener) -> dict[str, set[str]]:
+        """Return for each value in the requests since `begin` the fields that have it."""
+        fields = defaultdict(set)
+        for http in filter(None, (request.http for request in self._client.sent)):
+            path, _, query = http.target.partition("?")
+            parts: dict[str, object] = {f"path (part {n})": unquote(part) for n, part in enumerate(path.split("/"))}
+            parts |= {"query": dict(parse_qsl(query)), "body": _parsed_body(http.body)}
+            for name, cell in replace(flattener, all_ids=()).cells(parts).items():
+                fields[_as_text(cell)].add(name)
+        return fields
+
+    def _note_new_keys(self, service: str, rows: list[_ChangedRow]) -> set[tuple[str, str]]:
+        """Return the table and the key of each new row. The key of a row in Redis is the number in its name."""
+        keys: list[tuple[str, object]] = []
+        for table, row in ((table, new) for table, old, new in rows if new and old is None):
+            if service in self._redises:
+                keys += [(self._key_name(row), float(each)) for each in re.findall(r"\b\d{1,15}\b", str(row["key"]))]
+            elif len(columns := self._servers[service].layouts[table].key) == 1:
+                keys.append((bare_name(table), row[columns[0]]))
+        for table, key in keys:
+            if isinstance(key, float):
+                self._newest_keys[table] = max(key, self._newest_keys.get(table, key))
+        return {(table, str(key)) for table, key in keys}
+
+    def _with_newest_rows(self, change: Change) -> Change:
+        for path, (old, new) in change.cells.items():
+            if isinstance(old, float) and (tables := [name for name, key in self._newest_keys.items() if key == new]):
+                change.newest_of[path] = tables
+        return change
+
+    def _key_name(self, row: Row) -> str:
+        return self._client.name_of(mask_name(self.flattener().without_ids(str(row["key"]), "{id}").encode()))
+
+    def _changed_key(self, flattener: Flattener, old: Row | None, new: Row | None) -> Change | None:
+        row = new or old or {}
+        old_s, expires_s = (float(str(each["expires"])) for each in (old or row, row))
+        is_renewed = old_s and -1 < expires_s - old_s < LONG_STEP_S  # That only follows the clock.
+        old = old and {**old, "expires": _expiry(expires_s if is_renewed else old_s)}
+        new = new and {**new, "expires": _expiry(expires_s)}
+        change = flattener.change("redis", self._key_name(row), old, new)
+        if change:
+            change.expires = bool(expires_s)
+            change.is_fleeting = all(
+                0 < each < max(self._start_s + FLEETING_S, time.time()) for each in (old_s, expires_s)
+            )
+            change.cells.pop("key", None)
+        return change
+
+    def _calls(self, flattener: Flattener) -> Iterator[Change | None]:
+        """Yield the calls that may change something, have reached a stub, and were not refused."""
+        messages = self._stub_messages
+        refused = {(each.connection, each.exchange) for each in messages if each.label.startswith(AnswerKind.ERROR)}
+        for call in messages:
+            is_served = call.is_delivered and (call.connection, call.exchange) not in refused
+            if call.commits and is_served and not call.is_answer:
+                yield self._call(call, flattener)
+
+    def _call(self, call: LabelledMessage, flattener: Flattener) -> Change:
+        _, stub, label = self._client.kind_of(call)
+        body = _parsed_body(call.body)
+        change = flattener.change("mail" if label == SMTP_MESSAGE else "call", stub, None, {"body": body})
+        assert change, "a new row is a change"
+        change.cells[CALL_LABEL] = None, label
+        change.is_foreign = bool(call.ids) and call.ids.isdisjoint(self._own_ids) and call.ids <= self._client.ids
+        change.is_settled = change.is_foreign and call.ids.isdisjoint(self.unsettled_ids)
+        change.idempotency_key = call.idempotency_key
+        return change
+
+
+def _with_updates(
+    rows: list[_ChangedRow], layouts: dict[str, TableRows], flattener: Flattener
+) -> Iterator[_ChangedRow]:
+    """Yield the rows, and join the two versions of each that has no primary key."""
+    for table, of_table in groupby(rows, key=lambda row: row[0]):
+        pairs = [(old, new) for _table, old, new in of_table]
+        if not layouts[table].key:
+            pairs = flattener.paired([old for old, _new in pairs if old], [new for _old, new in pairs if new])
+        yield from ((table, old, new) for old, new in pairs)
+
+
+def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict[str, set[str]]) -> dict[str, str]:
+    """Return the traits that tell a row from the others of its table."""
+    # Two sequences may count side by side. So the key of a new row equals many a field, and means none of them.
+    values = [value for column, value in (old or new or {}).items() if old or column not in layout.key]
+    traits = {Trait.NAMED + name: "" for value in values if value for name in fields.get(_as_text(value), ())}
+    if old and layout.key:
+        traits[Trait.KEY.value] = str([old[column] for column in layout.key])
+    return traits
+
+
+def _as_text(value: object) -> str:
+    return str(value).removesuffix(".0")
+
+
+def _parsed_body(body: bytes) -> object:
+    text = body.decode(errors="replace")
+    return text if text.startswith(("{", "[")) else dict(parse_qsl(text)) or text
+
+
+def _expiry(time_s: float) -> str | bool:
+    return bool(time_s) and datetime.fromtimestamp(min(time_s, LAST_EXPIRY_S), UTC).isoformat()
+
+
+def _as_reference(cell: Cell) -> Cell:
+    return f"<row {cell:.0f}>" if isinstance(cell, float) else cell
+
+
+_Parts = dict[tuple[str, int], list[tuple[str, list[object]]]]
+"""The rows with their keys, by table and number of the part."""
+
+
+@dataclass
+class _Server:
+    """The last reading of one server, and the rows that have changed since `begin`."""
+
+    token: str = ""
+    """Names the last reading, so that the server can leave out the parts that are still the same."""
+    lock: trio.Lock = field(default_factory=trio.Lock)
+    layouts: dict[str, TableRows] = field(default_factory=dict)
+    parts: _Parts = field(default_factory=dict)
+    parts_before: _Parts = field(default_factory=dict)
+    """The parts that have changed since `begin`, as they were then."""
+
+    def update(self, reading: TablesReading) -> None:
+        self.token = reading.token
+        new_parts: _Parts = {place: [] for place in self.parts} if reading.is_whole else {}
+        for name, table in reading.tables.items():
+            self.layouts[name] = msgspec.structs.replace(table, parts={})
+            new_parts |= {(name, number): rows for number, rows in table.parts.items()}
+        for place, rows in new_parts.items():
+            old_rows = self.parts.get(place, [])
+            if rows != old_rows:
+                self.parts_before.setdefault(place, old_rows)
+                self.parts[place] = rows
+
+    def rows(self) -> Iterator[tuple[str, Row]]:
+        for (table, _number), rows in self.parts.items():
+            yield from ((table, dict(zip(self.layouts[table].columns, row, strict=False))) for _key, row in rows)
+
+    def changed_rows(self) -> Iterator[_ChangedRow]:
+        """An update may move a row into another part."""
+        old = _rows_by_key(self.parts_before)
+        new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
+        for table, key in sorted(old.keys() | new.keys()):
+            if old[table, key] != new[table, key]:
+                columns = self.layouts[table].columns
+                for pair in zip_longest(old[table, key], new[table, key]):
+                    before, after = (dict(zip(columns, row, strict=False)) if row else None for row in pair)
+                    if before != after:
+                        yield table, before, after
+
+
+def _rows_by_key(parts: _Parts) -> defaultdict[tuple[str, str], list[list[object]]]:
+    """Group rows by table and primary key. A group has several if equal rows lack such a key."""
+    groups: defaultdict[tuple[str, str], list[list[object]]] = defaultdict(list)
+    for (table, _number), rows in parts.items():
+        for key, row in rows:
+            groups[table, key].append(row)
+    return groups

@@ -1,0 +1,160 @@
+"""Fails one replica of a program, while the active one is between a read and the write that relies on it.
+
+    active      --- SELECT --- (UPDATE is held) paused . . . . . . . . . . . . . . back --- UPDATE --->
+    standby                                       gets the lease --- SELECT --- UPDATE
+
+That is the stale leader of M. Kleppmann, "How to do distributed locking" (2016). The hold alone would not do, because
+another thread may go on renewing the lease. A standby fails before the request, and comes back during the hold.
+With `race`, the new leader also does the work of a second request, which the stale write may then overwrite.
+
+Two leaders do harm only if both read a job before one has finished it. So the driver then sends a *follow-up*: one more
+request, whose write is held for a round of polls.
+"""
+
+import time
+from dataclasses import dataclass
+
+from chaosctl.applications.execution.replicas import Replicas
+from chaosctl.applications.records.trials import Absence, Trial
+from chaosctl.experiment.model import FaultTable, When
+from chaosctl.faults.link_faults import Delay, Reset
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.plan import PlannedFault
+from chaosctl.faults.schedule import Schedule
+from chaosctl.support.units import NS_PER_S
+
+MIN_ROUND_NS = NS_PER_S
+"""A replica gets at least this long to poll and to do the work that it finds."""
+
+
+@dataclass
+class Failover:
+    """The fault of a trial with `until = "takeover"`. A wait in vain is added to `known_causes`, and not repeated."""
+
+    fault: FaultTable
+    trial: Trial
+    replicas: Replicas
+    schedule: Schedule
+    known_causes: set[str]
+
+    def __post_init__(self) -> None:
+        self._sampler = self.replicas.sampler
+        self._client = self._sampler.client
+        self._clock = self._client.clock
+        self._service = str(self.fault.target)
+        self._nodes = self._client.system.replicas()[self._service]
+        self._failure: PlannedFault | None = None
+        self._hits_active = self.trial.hits_active_replica
+        self._node = ""  # The replica that fails, once it is known.
+
+    async def begin(self) -> PlannedFault:
+        """Do what comes before the request. Return the fault that waits for its message."""
+        if self.fault.standby and not self.trial.is_follow_up:
+            await self._fail_standby((await self.replicas.active_first(self._service))[-1])
+        # A crash loses its message. One that is held would keep the connection open, and with it an advisory lock.
+        if self._hits_active and self.fault.kind == "crash":
+            self._failure = self.schedule.add(self.fault)
+            return self._failure
+        return self.schedule.add(Delay(name=self.fault.name, when=self.fault.when, until="timeout"))
+
+    def entry_for(self, operation: str | None) -> int:
+        """Return the number of a replica that can take the request. The scheduler may run inside the API."""
+        return int(self._client.replicas_for(operation)[0] == self._node)
+
+    async def during_hold(self, held: LabelledMessage) -> None:
+        """Return when the other replicas have had their chance to do the same work."""
+        if self._hits_active:
+            self._fail(held.source if held.source in self._nodes else held.dest)
+            await self._wait_for_takeover(held)
+        elif self.fault.kind != "reset":  # A program that starts may claim the lease, or all unfinished jobs.
+            self.end()
+            await self._wait_for_message()
+        await self._let_work_end()
+
+    def end(self) -> None:
+        """Bring the replica back, if it is away."""
+        if self._failure and self.trial.absence and self._failure.active_count:
+            self.schedule.end_hold(self._failure)
+            self._back_ns = self._clock.now_ns()
+            self.trial.absence.length_s = (self._back_ns - self._failed_ns) / NS_PER_S
+
+    async def wait_for_return(self) -> None:
+        """Wait for the replica and for the work that was held. All looks right until that has arrived."""
+        await self._wait_for_message()
+        await self._let_work_end()
+
+    async def _wait_for_message(self) -> None:
+        """Wait until the replica shows that it runs. It may have nothing to send."""
+
+        def is_silent() -> bool:
+            return all(each.source != self._node for each in self._client.messages_since(self._back_ns))
+
+        if self._node:
+            await self._client.wait_for_restarts()
+            left_ns = self._back_ns + self._sampler.application.settle_ns - self._clock.now_ns()
+            await self._clock.wait_while(is_silent, timeout_ns=left_ns)
+
+    async def _let_work_end(self) -> None:
+        quiet_ns = next(step.quiet_ns for step in self._sampler.steps() if step.name == self.trial.requests[0])
+        await self._clock.sleep(max(MIN_ROUND_NS, self._sampler.work_pause_ns, quiet_ns))
+        await self._client.wait_for_quiet(quiet_ns)
+
+    async def _fail_standby(self, node: str) -> None:
+        if self.fault.kind != "reset":
+            self._fail(node)
+        elif await self._leads_after_one_error(node):
+            self.trial.absence = Absence(node=node)
+        else:
+            self._fail(node)
+            await self._clock.sleep(self._sampler.application.settle_ns)  # A driver may hide errors for some seconds.
+
+    async def _leads_after_one_error(self, node: str) -> bool:
+        """Reset one of its polls. A false leader may exit at the next error, as in redbeat#208, and so hide its bug."""
+        client, since_ns = self._client, self._clock.now_ns()
+        for poll in sorted(self.replicas.polls_of_standby(self._service))[-1:]:
+            when = When.model_validate({"from": node, "to": poll.dest, "message": poll.label})
+            reset = self.schedule.add(Reset(name=self.fault.name, when=when))
+            await self._let_work_end()
+            self.schedule.withdraw(reset)
+            await self._let_work_end()
+            since_ns = self._clock.now_ns()
+            await self._let_work_end()
+        # Only the last round counts: one that leads just while the errors last needs more of them.
+        sent = {client.kind_of(each) for each in client.messages_since(since_ns) if each.source == node}
+        return not sent.isdisjoint(self.replicas.active_polls[self._service])
+
+    def _fail(self, node: str) -> None:
+        self._node = node
+        self._failed_ns = self._back_ns = self._clock.now_ns()
+        self.trial.absence = Absence(node=node)
+        keys: dict[str, object] = {"when": None, "target": node}
+        if self.fault.kind == "reset":  # Without its other servers, a false leader could do no harm.
+            keys |= {"target": None, "source": node, "dest": self.replicas.lease_servers(self._service) or None}
+        self._failure = self._failure or self.schedule.add(self.fault.model_copy(update=keys))
+
+    async def _wait_for_takeover(self, held: LabelledMessage) -> None:
+        """Wait until another replica does the request's work, or polls as only the active one does."""
+        client, application, warm_up = self._client, self._sampler.application, self._sampler.judge.warm_up
+        assert self.trial.absence, "the replica has failed"
+        calls = {(each.source, each.dest, each.label) for each in warm_up.request(self.trial.requests[0]).messages}
+        polls = self.replicas.active_polls[self._service]
+
+        def first_sign_ns() -> int | None:
+            for each in client.messages_since(held.time_ns):
+                if each.source in self._nodes and each.source != self._node and not each.is_answer:
+                    is_work = (each.writes or each.commits) and not client.is_background(each)
+                    if client.kind_of(each) in polls or (is_work and client.kind_of(each) in calls):
+                        return each.time_ns
+            return None
+
+        cause = f"no takeover after a {self.fault.kind} of {self._service}"
+        is_expected = warm_up.services[self._service].may_have_leader and cause not in self.known_causes
+        timeout_ns = application.timeout_ns if is_expected else application.settle_ns
+        await self._clock.wait_while(lambda: first_sign_ns() is None, timeout_ns=timeout_ns)
+        if sign_ns := first_sign_ns():
+            self.trial.absence.takeover_s = (sign_ns - held.time_ns) / NS_PER_S
+        else:
+            self.known_causes.add(cause)
+            left_s = self._sampler.watcher.latest_time_s(warm_up.services[self._service].leases) - time.time()
+            if left_s > 0:
+                self.trial.absence.lease_s = left_s + (self._clock.now_ns() - self._failed_ns) / NS_PER_S

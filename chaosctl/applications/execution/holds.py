@@ -1,0 +1,224 @@
+"""Holds a message until something happens. Many bugs need a message that is later than a timer of the application.
+
+We do not guess that time, but watch for its effect, for at most `recovery_timeout`:
+
+    until           the message is delivered when
+    timeout         its caller has given up, and the retry or the compensation is over
+    compensation    the same, but the first retries are held too, so that the caller runs out of them
+    lock-expiry     the lock of its sender is gone (`locks.py`), and the second request of a race has got through
+    poll            the second request of a race has committed, and a program has polled its rows
+    recovery        a program has ended a prepared branch of its two-phase commit
+"""
+
+from collections.abc import Callable
+from itertools import dropwhile
+
+import trio
+
+from chaosctl.applications.execution.playback import Step
+from chaosctl.applications.execution.samples import MIN_WORK_PAUSE_NS, Sampler
+from chaosctl.applications.records.trials import CLIENTS, KnownLock, Trial, UsualMessage
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.runner.application.relay import Reply
+from chaosctl.services.traffic.labels import BRANCH_ENDS, AnswerKind
+from chaosctl.support.units import NS_PER_S, to_ns
+
+MAX_HELD_RETRIES = 4
+
+EXPIRY_MARGIN_NS = NS_PER_S
+"""A program may compare whole seconds."""
+
+
+class Hold:
+    """The held message of one trial, which has begun at `since_ns`. It writes how the wait has ended to `trial`."""
+
+    def __init__(self, trial: Trial, step: Step, sampler: Sampler, since_ns: int, replies: list[Reply]) -> None:
+        self._replies = replies
+        self.is_released = trio.Event()
+        self._trial = trial
+        self._step = step
+        self._sampler = sampler
+        self._since_ns = since_ns
+        self._client = sampler.client
+        self._clock = sampler.client.clock
+        self._timeout_ns = sampler.application.timeout_ns
+        self._given_up_ns = 0
+        self._request = sampler.judge.warm_up.request(step.name)
+        self.patience_s = (self._timeout_ns + 4 * self._client.wait_limit_ns) / NS_PER_S if trial.until else 0
+        """How much longer the clients of a race wait. Without an answer, a lost update would look like a failure."""
+
+    def messages(self) -> list[LabelledMessage]:
+        """Return the message that the fault holds, and those that are held with it."""
+        return [message for message in self._client.messages_since(self._since_ns) if message.hold]
+
+    async def wait(self) -> None:
+        """In a trial of one request: wait for what `until` names."""
+        for held in self.messages()[:1]:
+            if self._trial.until == "recovery":
+                await self._outlast_recovery(held)
+            elif held.is_answer:
+                await self._outlast_wait_for_answer(held)
+            else:
+                await self._outlast_call(held)
+
+    def release(self) -> None:
+        for held in self.messages()[:1] if self._trial.until else ():
+            self._trial.held_s = round((self._clock.now_ns() - held.time_ns) / NS_PER_S, 1)
+        self.is_released.set()
+
+    async def wait_for_answers(self) -> None:
+        """Wait until the calls that were held have done their work. Nobody else waits for them any more."""
+        client = self._client
+        calls = {(each.connection, each.exchange) for each in self.messages() if not each.is_answer}
+
+        def is_unanswered() -> bool:
+            # Earlier answers of a transaction have the same exchange.
+            later = dropwhile(lambda each: not each.hold, client.messages_since(self._since_ns))
+            answers = (each for each in later if each.is_answer)
+            return not calls <= {(each.connection, each.exchange) for each in answers}
+
+        await self._clock.wait_while(is_unanswered, timeout_ns=client.wait_limit_ns)
+        if calls and not self.messages()[0].is_delivered:
+            self._trial.not_outlasted = "its connection had ended, so it could not be delivered"
+
+    async def _wait_until(self, has_happened: Callable[[], bool], held: LabelledMessage) -> bool:
+        # The margin lets a timer pass that is exactly as long as `recovery_timeout`.
+        left_ns = held.time_ns + self._timeout_ns + NS_PER_S - self._clock.now_ns()
+        await self._clock.wait_while(lambda: not has_happened(), timeout_ns=left_ns)
+        return has_happened()
+
+    async def _outlast_recovery(self, held: LabelledMessage) -> None:
+        """Wait until the recovery has taken a slow coordinator for a dead one."""
+        client, ends = self._client, {f"{AnswerKind.OK} {label}" for label in BRANCH_ENDS}
+        if await self._wait_until(
+            lambda: any(each.label in ends for each in client.messages_since(held.time_ns)), held
+        ):
+            await client.wait_for_quiet()
+        else:
+            self._trial.not_outlasted = f"no program ended a prepared branch within {self._timeout_ns // NS_PER_S} s"
+
+    # Races.
+
+    async def outlast_lock(self) -> None:
+        """Wait until the lock is gone, if `until` says so. A holder that stalls cannot extend it either."""
+        lock, messages = self._request.lock, self.messages()
+        if not (self._trial.until == "lock-expiry" and lock and messages):
+            return
+        if to_ns(lock.lasts_s) > self._timeout_ns + EXPIRY_MARGIN_NS:
+            self._trial.not_outlasted = f"{lock.name} lasts {lock.lasts_s:.0f} s, and was not outlasted"
+            return
+        has_expired = trio.Event()
+        # A late UPDATE would bring a row back to life. A key stays gone, and its connection is often the only one.
+        is_row = any(each.is_sql and lock.name in each.writes for each in self._request.messages)
+
+        def hold_extension(message: LabelledMessage) -> None:
+            if message.source == messages[0].source and lock.name in map(self._client.name_of, message.writes):
+                message.hold = self.is_released.wait if is_row else has_expired.wait
+                message.faults |= messages[0].faults
+
+        with self._client.watching(hold_extension):
+            await self._clock.sleep((to_ns(lock.lasts_s) or self._timeout_ns) + EXPIRY_MARGIN_NS)
+        has_expired.set()
+        self._trial.expired_lock = lock.name
+
+    async def let_through(self, second: Step, sent_ns: int, is_answered: Callable[[], bool]) -> None:
+        """With `until`, wait for all work of the second request. A careful program may rightly keep it waiting."""
+        client, trial, lock = self._client, self._trial, self._request.lock
+        if not trial.until or trial.not_outlasted:
+            return
+        await self._clock.wait_while(lambda: not is_answered(), timeout_ns=client.wait_limit_ns)
+        await client.wait_for_messages(
+            sent_ns, second.background_work, client.wait_limit_ns + self._sampler.work_pause_ns
+        )
+        await client.wait_for_quiet(second.quiet_ns)
+        if trial.expired_lock and lock and not lock.lasts_s and client.missing_since(sent_ns, second.work):
+            trial.not_outlasted = f"{lock.name} kept a second request out for {self._timeout_ns // NS_PER_S} s"
+            trial.expired_lock = ""
+
+    def has_stale_write(self, later: list[LabelledMessage]) -> bool:
+        """Return whether all work from the held write on went as usual. The answer to a script does not show that."""
+        lock = self._request.lock
+        if not (self._trial.expired_lock and lock and (work := self._work_under(lock))):
+            return False
+        if any(each.label.startswith("script") or "()" in "".join(each.writes) for each in work):
+            return False
+        kind_of = self._client.kind_of
+        seen = set(map(kind_of, [*self.messages(), *later]))
+        changes = [each for each in later if each.commits and not each.is_answer]
+        is_taken_back = any(kind_of(each) not in self._step.commits for each in changes)
+        return not is_taken_back and all((each.source, each.dest, each.label) in seen for each in work)
+
+    def _work_under(self, lock: KnownLock) -> list[UsualMessage]:
+        """Return the usual messages of the held write's transaction and of the later ones, but for the release."""
+        held = *self._client.kind_of(self.messages()[0]), self._trial.fault["when"].get("nth", 1)
+        rest = list(
+            dropwhile(lambda each: (each.source, each.dest, each.label, each.nth) != held, self._request.messages)
+        )
+        releases = {each.exchange for each in rest if lock.name in each.writes} - {each.exchange for each in rest[:1]}
+        committing = {each.exchange for each in rest if each.commits and each.caller != CLIENTS} - releases
+        return [each for each in rest if each.exchange in committing]
+
+    # The timeout of a caller.
+
+    async def _outlast_wait_for_answer(self, held: LabelledMessage) -> None:
+        if not await self._wait_until(lambda: held.is_abandoned, held):
+            self._trial.hung_s = self._timeout_ns / NS_PER_S
+
+    async def _outlast_call(self, held: LabelledMessage) -> None:
+        client = self._client
+        caller, callee, _ = client.kind_of(held)
+        with client.watching(lambda message: self._hold_retry(message, held)):
+            await self._wait_until(lambda: self._is_followed_up(held) or self._is_forgotten(), held)
+        within = f"within {(self._clock.now_ns() - held.time_ns) // NS_PER_S} s"
+        if self._is_followed_up(held):
+            if self._trial.until == "compensation":  # After a recovery job, the caller itself may compensate again.
+                await self._wait_until(self._has_given_up, held)
+            await self._clock.sleep(MIN_WORK_PAUSE_NS)
+            await client.wait_for_quiet(max(MIN_WORK_PAUSE_NS, self._step.quiet_ns))
+        elif not self._has_given_up():
+            self._trial.not_outlasted = f"{caller} did not give up on {callee} {within}"
+        elif not self._is_forgotten():
+            self._trial.not_outlasted = f"{caller} gave up, but sent {callee} no retry or compensation {within}"
+
+    def _hold_retry(self, message: LabelledMessage, held: LabelledMessage) -> None:
+        """A caller may retry for ever. So one gets through while there is still time for the rest."""
+        if self._trial.until != "compensation" or self._client.kind_of(message) != self._client.kind_of(held):
+            return
+        has_time = message.time_ns - held.time_ns < self._timeout_ns // 2
+        if has_time and (held.is_abandoned or message.body == held.body) and len(self.messages()) <= MAX_HELD_RETRIES:
+            message.hold = held.hold
+            message.faults |= held.faults
+
+    def _has_given_up(self) -> bool:
+        """A caller may only answer its client, and leave its connection open, as with gRPC or `Promise.race`."""
+        held = self.messages()
+        is_awaited = self._client.kind_of(held[0]) not in self._step.background_work
+        return all(each.is_abandoned for each in held) or (is_awaited and any(each.response for each in self._replies))
+
+    def _is_followed_up(self, held: LabelledMessage) -> bool:
+        """Return whether the callee has been asked for another change: by the caller, a recovery job or a broker."""
+        client = self._client
+        callee = client.service_of(held.dest)
+        has_got_job = False
+        for message in client.activity_since(held.time_ns):
+            kind = client.kind_of(message)
+            is_job = message.is_delivered and bool(message.ids or not message.is_answer)
+            has_got_job |= is_job and kind.dest == callee  # Without one, a commit is that of its own timer.
+            # Usual work that comes at once was begun beside the held call.
+            is_parallel = kind in self._step.commits and message.time_ns - held.time_ns < MIN_WORK_PAUSE_NS
+            is_change = message.commits or kind.label.startswith(AnswerKind.ERROR)
+            if has_got_job and is_change and message.is_answer and callee in kind[:2] and not is_parallel:
+                return True
+        return False
+
+    def _is_forgotten(self) -> bool:
+        """Return whether the caller has given up, and no recovery job is in sight that could find its work."""
+        client = self._client
+        written = {name for each in client.activity_since(self._since_ns) for name in each.writes}
+        if not (self._has_given_up() and written.isdisjoint(self._sampler.judge.warm_up.polled)):
+            self._given_up_ns = 0
+            return False
+        self._given_up_ns = self._given_up_ns or self._clock.now_ns()
+        silence_ns = min(client.silence_ns(), self._clock.now_ns() - self._given_up_ns)
+        # The warm-up misses a slow poll. It breaks this silence, if there is something that it could find.
+        return silence_ns > (2 * self._sampler.application.settle_ns if written else client.wait_limit_ns)

@@ -1,0 +1,281 @@
+"""Takes one run of the scenario, a *copy*, up to the request under test, and afterwards to its end.
+
+A *step* is a request that every copy sends. Other reads, such as further polls, are passed on at once. An operation of
+the file is a scenario with one step and no command.
+"""
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from itertools import takewhile
+from uuid import uuid4
+
+import trio
+
+from chaosctl.applications.execution.client import MessageKind, TrialClient
+from chaosctl.applications.execution.prediction import Template, Transcript, Unpredictable
+from chaosctl.experiment.model import WorkloadTable
+from chaosctl.faults.network.labelled import common_label, has_label
+from chaosctl.runner.application.relay import Reply
+from chaosctl.runner.application.scenario import MAX_REQUESTS, Copy, Request
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+TOGETHER_NS = 30 * NS_PER_MS
+"""Requests come at the same time if the scenario has not been idle for this long between them."""
+
+MAX_TOGETHER_NS = NS_PER_S
+
+
+@dataclass(eq=False)
+class Step:
+    """A request of a scenario, and what the warm-up has learned about it."""
+
+    scenario: "Scenario"
+    label: str
+    number: int
+    """Its place in the first copy."""
+    group: int
+    """The same for requests that the scenario sends at the same time."""
+    is_safe: bool
+    is_idempotent: bool
+    name: str = ""
+    """The label, with a number if an earlier step has it too: `POST /orders/* #2`."""
+    status: str = ""
+    """Of its answer without a fault."""
+    first_writes: set[str] = field(default_factory=set)
+    """The tables and keys that were written while the first copy waited for its answer."""
+    commits: list[MessageKind] = field(default_factory=list)
+    """The lasting changes that it usually asks for or gets confirmed, in their order."""
+    work: list[MessageKind] = field(default_factory=list)
+    """The `commits` whose results a trial can see, and so waits for. A job that only fills a search index is none."""
+    background_work: list[MessageKind] = field(default_factory=list)
+    """The part of that work which is done after its answer, or in a worker."""
+    outage_status: int = 0
+    """A status such as 429 or 503, if it always gets that in copies that pass."""
+    quiet_ns: int = 0
+    """The silence after which it is over, once that work is done."""
+    templates: dict["Step", Template] = field(default_factory=dict)
+    """How to send later steps before this one is answered."""
+
+    @property
+    def is_async(self) -> bool:
+        return bool(self.background_work)
+
+    @property
+    def is_last(self) -> bool:
+        """If so, the scenario can have its answer at once. Otherwise it would only wait for the next one instead."""
+        return self is self.scenario.steps[-1]
+
+    @property
+    def expected_statuses(self) -> list[int]:
+        """The statuses that are no outage here. A limit that the scenario tests may also meet an earlier step."""
+        limits = [step for step in self.scenario.steps if step.outage_status == HTTPStatus.TOO_MANY_REQUESTS]
+        return [step.outage_status for step in (self, *limits) if step.outage_status]
+
+
+@dataclass(eq=False)
+class Scenario:
+    """The command of `workload.scenario`, or else an operation of the file."""
+
+    operation: str | None
+    steps: list[Step] = field(default_factory=list)
+
+    def explain(self, error: Unpredictable) -> str:
+        names = {step.number: step.name for step in self.steps}
+        return str(error).format(names.get(error.step, "an earlier request"))
+
+
+class Diverged(Exception):
+    """A copy did not go as the scenario does without faults. The text says how.
+
+    A healthy application may do that too if it is late with its work, or refuses a request because it has sold out.
+    """
+
+    def __init__(self, why: str, *, is_late_work: bool = False, is_refusal: bool = False) -> None:
+        super().__init__(why)
+        self.is_late_work = is_late_work
+        self.is_refusal = is_refusal
+
+
+class Playback:
+    """One copy of a scenario. `hang_ns` is how long it may be silent. The caller must `close` it."""
+
+    def __init__(
+        self, scenario: Scenario, workload: WorkloadTable, client: TrialClient, nursery: trio.Nursery, hang_ns: int
+    ) -> None:
+        self.has_met_error = False
+        """Whether a request that was passed on has got a server error, or no answer."""
+        self.requests: dict[Step, Request] = {}
+        """Those that have arrived."""
+        self.learns_labels = False
+        """Whether a label may still turn out to have a word that varies."""
+        self._scenario = scenario
+        self._client = client
+        self._hang_ns = hang_ns
+        self._request_count = 0
+        self.copy = None if scenario.operation else Copy(workload, nursery, client.tunnel, client.relay.guard)
+        self.id = self.copy.id if self.copy else str(uuid4())
+        client.ids.add(self.id)
+
+    def close(self) -> None:
+        if self.copy:
+            self.copy.close()
+
+    def transcript(self) -> Transcript:
+        exchanges = {step.number: (each.http, each.response) for step, each in self.requests.items() if each.http}
+        return Transcript(self.id, exchanges)
+
+    async def discover_steps(self) -> list[Step]:
+        """Pass on all requests, and return them as steps. Raises Diverged if the scenario hangs."""
+        steps: list[Step] = []
+        while requests := await self._next_group(is_first=not steps):
+            group = len(steps)
+            for each in requests:
+                step = Step(self._scenario, each.name, len(steps), group, each.is_safe, each.is_idempotent)
+                sent_ns = self._client.clock.now_ns()
+                step.outage_status = (await self.pass_on(each, None)).outage_status
+                step.first_writes.update(*(message.writes for message in self._client.messages_since(sent_ns)))
+                steps.append(step)
+        return steps
+
+    async def go_to(self, target: Step, *, work_timeout_ns: int = 0) -> Request:
+        """Pass on all that comes before a step, and return its request.
+
+        Raises Diverged at an unusual answer. With `work_timeout_ns`, it also does so if work takes longer than that.
+        """
+        for step in takewhile(lambda each: each is not target, self._scenario.steps):
+            if request := await self.take(step):
+                reply = await self.pass_on(request, step, work_timeout_ns=work_timeout_ns)
+                if reply.status != step.status and (reply.is_error or not step.is_safe):
+                    raise Diverged(f"{step.name} got {reply.text}", is_refusal=reply.row.refused)
+        if request := await self.take(target):
+            return request
+        raise Diverged(f"the scenario did not get as far as {target.name}")
+
+    async def finish(self, *, after: Step, raced: tuple[Step, Request, Reply] | None = None) -> bool:
+        """Pass on all later requests, and return False if the scenario fails by itself.
+
+        `raced` is a later step that was sent ahead of its time, with its reply. The scenario gets that reply if it
+        sends the same request. A read is sent again instead, because it must see the write before it.
+        """
+        with suppress(Diverged):
+            for step in self._scenario.steps[self._scenario.steps.index(after) + 1 :]:
+                request = await self.take(step)
+                if raced and step is raced[0] and not (request and step.is_safe):
+                    if request is None or request.http != raced[1].http:
+                        return True  # It has stumbled over the request that came too early.
+                    request.respond(raced[2].response)
+                elif request:
+                    await self.pass_on(request, step)
+            await self.pass_on_the_rest()
+        if self.copy is None or (raced and raced[0] not in self.requests):
+            return True
+        return (
+            self.copy.exit_status == 0
+            or self.has_met_error
+            or self.copy.has_lost_websocket
+            or bool(self.copy.abandoned_request)
+        )
+
+    async def pass_on_the_rest(self) -> list[Request]:
+        """Pass on whatever comes until the scenario ends, and return that. Raises Diverged if it hangs."""
+        rest = []
+        while self.copy and await self._has_request(self.copy):
+            rest.append(self.copy.requests.popleft())
+            await self.pass_on(rest[-1], None)
+        return rest
+
+    async def pass_on(
+        self, request: Request, step: Step | None, replica: int = 0, *, work_timeout_ns: int = 0
+    ) -> Reply:
+        """Send a request, wait for the work that it usually causes, give the scenario its answer, and return that."""
+        client = self._client
+        since_ns = client.clock.now_ns()
+        self._request_count += 1
+        if self._request_count > MAX_REQUESTS:
+            raise Diverged(f"it had not ended after {MAX_REQUESTS} requests")
+        reply = await client.send(request, replica)
+        self.has_met_error |= reply.is_error
+        if step and step.is_last:
+            request.respond(reply.response)
+        if step and step.is_async and reply.status == step.status:
+            await client.wait_for_messages(since_ns, step.work, work_timeout_ns)
+            if work_timeout_ns and (missing := client.missing_since(since_ns, step.work)):
+                raise Diverged(f"{step.name} did not cause {missing[0]}", is_late_work=True)
+        request.respond(reply.response)
+        return reply
+
+    async def take(self, step: Step) -> Request | None:
+        """Return the request of the next step, or None if the copy does not send it. Raises Diverged if it hangs."""
+        if self.copy is None:
+            return self.requests.setdefault(step, self._operation())
+        copy, steps = self.copy, self._scenario.steps
+        group = [each for each in steps[steps.index(step) :] if each.group == step.group]
+        next_reads = list(takewhile(lambda each: each.is_safe, steps[steps.index(step) :]))
+        while step not in self.requests and await self._has_request(copy):
+            if any(self._fits(request, each) for request in copy.requests for each in group):
+                await self._client.clock.wait_while(
+                    lambda: len(copy.requests) < len(group), timeout_ns=self._client.wait_limit_ns
+                )
+                self._assign(group, copy)
+                break
+            extra = next((request for request in copy.requests if request.is_safe), None)
+            if extra is None or any(self._fits(extra, each) for each in next_reads):
+                break
+            copy.requests.remove(extra)
+            await self.pass_on(extra, None)
+        return self.requests.get(step)
+
+    def _assign(self, group: list[Step], copy: Copy) -> None:
+        for step in group:
+            fitting = (request for request in _in_fixed_order(copy) if self._fits(request, step))
+            if step not in self.requests and (request := next(fitting, None)):
+                copy.requests.remove(request)
+                self.requests[step] = request
+                request.expected = step.expected_statuses
+                if not has_label(request.name, step.label):
+                    step.label = common_label(step.label, request.name) or step.label
+
+    def _fits(self, request: Request, step: Step) -> bool:
+        if has_label(request.name, step.label) or not self.learns_labels:
+            return has_label(request.name, step.label)
+        is_known = any(request.name == each.label for each in self._scenario.steps)
+        return not is_known and common_label(step.label, request.name) is not None
+
+    def _operation(self) -> Request:
+        name = self._scenario.operation or ""
+        return Request(name, self.id, is_idempotent=bool(self._client.system.operations()[name].retries))
+
+    async def _has_request(self, copy: Copy) -> bool:
+        """Wait for a request or the end of the copy. Raises Diverged if neither comes."""
+        await self._client.clock.wait_while(
+            lambda: not copy.requests and copy.exit_status is None, timeout_ns=self._hang_ns
+        )
+        if not copy.requests and copy.exit_status is None:
+            raise Diverged(f"it sent no request for {self._hang_ns / NS_PER_S:g} s, and did not end")
+        return bool(copy.requests)
+
+    async def _next_group(self, *, is_first: bool) -> list[Request]:
+        """Return the requests that come next at the same time. A fixed wait would split them on a busy machine."""
+        copy, clock = self.copy, self._client.clock
+        if copy is None:
+            return [self._operation()] if is_first else []
+        if not await self._has_request(copy):
+            return []
+        busy_ns, count = clock.now_ns(), len(copy.requests)
+
+        def may_send_more() -> bool:
+            nonlocal busy_ns, count
+            if copy.is_busy() or len(copy.requests) > count:
+                busy_ns, count = clock.now_ns(), len(copy.requests)
+            return clock.now_ns() - busy_ns < TOGETHER_NS
+
+        await clock.wait_while(may_send_more, timeout_ns=MAX_TOGETHER_NS)
+        requests = _in_fixed_order(copy)
+        copy.requests.clear()
+        return requests
+
+
+def _in_fixed_order(copy: Copy) -> list[Request]:
+    """Return the waiting requests in an order that is the same for every copy."""
+    return sorted(copy.requests, key=lambda each: (each.name, each.http and (each.http.target, each.http.body)))

@@ -1,0 +1,135 @@
+"""Tests after a trial that the application works again, so that the next trial does not get the blame.
+
+A probe is a whole copy of the scenario up to some step, with no fault. It passes if each step gets its usual answer and
+causes its usual work. Each replica gets one, because only the replica that met the fault may be stuck.
+"""
+
+import math
+from collections.abc import Callable
+from contextlib import closing
+
+from chaosctl.analysis.history.event_types.runner import UnservedOperation
+from chaosctl.applications.execution.playback import Diverged, Step
+from chaosctl.applications.execution.samples import Sampler
+from chaosctl.applications.oracle.judge import Judge
+from chaosctl.applications.records.trials import Outage, Trial
+from chaosctl.runner.application.waiting import Unfinished, wait_for_work
+from chaosctl.runner.recovery import Recovery
+from chaosctl.runner.workloads.clients import BACKOFF_NS
+
+
+def needs_probes(trial: Trial, judge: Judge) -> bool:
+    """Return whether a trial may have left a program stuck, and has not shown the opposite."""
+    if trial.is_failover and not trial.race:  # Its follow-up is a probe.
+        return bool(judge.judge(trial).symptom)
+    if not trial.has_broken_something:
+        return any(answer.is_error for answer in trial.answers)
+    hits_worker = any(judge.warm_up.role_of(name) == "worker" for name in _services_hit(trial))
+    return not _has_retry_worked(trial, judge) or hits_worker or _crashes_server(trial, judge)
+
+
+class Probes:
+    """The probes after one trial. `say` tells the user about a long wait."""
+
+    def __init__(self, sampler: Sampler, trial: Trial, say: Callable[[str], None]) -> None:
+        self._sampler = sampler
+        self._client = sampler.client
+        self._clock = sampler.client.clock
+        self._say = say
+        # A scenario is probed up to the trial's request, and further until each program that was hit has done visible
+        # work. A crash of a server concerns them all.
+        steps = [step for step in sampler.steps() if step.commits or not step.is_safe]
+        if not (trial.missed or _crashes_server(trial, sampler.judge)):
+            users = [[step for step in steps if _has_work_of(step, name)] for name in _services_hit(trial)]
+            needed = [step for step in sampler.steps() if step.name in trial.requests]
+            needed += [each[0] for each in users if each and set(each).isdisjoint(needed)]
+            steps = sorted(needed, key=lambda step: step.number)
+        self._last_steps = {step.scenario: step for step in steps}.values()
+
+    async def find_outage(self, recovery: Recovery, *, is_hasty: bool) -> Outage | None:
+        """Wait until the application works again. If it does not, restart it, and return what had failed."""
+        recovery.has_timed_out = is_hasty
+        timeout_ns = 2 * self._client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
+        unserved = await recovery.find_outage(self._wait, timeout_ns)
+        if not unserved:
+            return None
+        did_restart_help = not await self._wait(recovery.work_timeout_ns)
+        await self.let_backlog_drain()
+        failure = unserved[0]
+        what = f"{failure.node} did not serve {failure.kind}: {failure.error}."
+        return Outage(what=what, did_restart_help=did_restart_help, is_proven=failure.is_required and not is_hasty)
+
+    async def _wait(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Send rounds of probes until all pass. This is a `Wait` of `Recovery`."""
+        deadline_ns = self._clock.now_ns() + timeout_ns
+        work_timeout_ns = self._client.wait_limit_ns
+        if not (unserved := await self._send_round(work_timeout_ns)):
+            return []
+        self._say("waiting for the application to recover")
+        while unserved and self._clock.now_ns() < deadline_ns:
+            await self._clock.sleep(BACKOFF_NS)
+            if not unserved[0].is_required:  # Each round adds work for workers that are already behind.
+                work_timeout_ns = max(BACKOFF_NS, min(2 * work_timeout_ns, deadline_ns - self._clock.now_ns()))
+            unserved = await self._send_round(work_timeout_ns)
+        if not unserved:
+            await self.let_backlog_drain()
+        return unserved
+
+    async def let_backlog_drain(self) -> None:
+        """Wait for the work of earlier probes while it shrinks. It would count as a change of the next trial."""
+        backlog = self._sampler.backlog
+        least = math.inf
+
+        async def look() -> Unfinished | None:
+            nonlocal least
+            least = min(least, sum((await backlog.read()).values()))
+            return Unfinished(self._client.wait_limit_ns, least) if least else None
+
+        await wait_for_work(self._clock, look)
+        await self._client.wait_for_quiet(self._sampler.work_pause_ns)
+        await backlog.reset()
+
+    async def _send_round(self, work_timeout_ns: int) -> list[UnservedOperation]:
+        """Probe each scenario, and return how they fail."""
+        unserved = []
+        for step in self._last_steps:
+            try:
+                for replica in range(len(self._client.replicas_for(step.scenario.operation))):
+                    await self._probe(step, replica, work_timeout_ns)
+            except Diverged as error:
+                # Trials send so many requests that a healthy application may sell out.
+                may_be_healthy = error.is_late_work or error.is_refusal
+                kind = "new requests completely" if error.is_late_work else "new requests"
+                unserved.append(UnservedOperation("The application", kind, str(error), is_required=not may_be_healthy))
+        return unserved
+
+    async def _probe(self, step: Step, replica: int, work_timeout_ns: int) -> None:
+        with closing(self._sampler.start(step.scenario)) as playback:
+            request = await playback.go_to(step, work_timeout_ns=work_timeout_ns)
+            reply = await playback.pass_on(request, step, replica, work_timeout_ns=work_timeout_ns)
+        if self._sampler.judge.has_failed(step.name, self._sampler.answer_of(reply)):
+            raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)
+
+
+def _has_retry_worked(trial: Trial, judge: Judge) -> bool:
+    """Return whether a retry has passed through each program that serves the request."""
+    apis = [service for service in judge.warm_up.services.values() if service.role == "api"]
+    if trial.race or len(trial.answers) < 2 or any(api.replicas > 1 for api in apis):
+        return False
+    last = trial.answers[-1]
+    # With several programs, only the finished work shows that.
+    is_whole = len(apis) == 1 or not (last.is_refusal or judge.judge(trial).symptom)
+    return is_whole and not judge.has_failed(trial.requests[0], last)
+
+
+def _services_hit(trial: Trial) -> set[str]:
+    tables = trial.fault, trial.fault.get("when", {})
+    return {str(table[key]) for table in tables for key in ("target", "from", "to") if key in table}
+
+
+def _crashes_server(trial: Trial, judge: Judge) -> bool:
+    return judge.warm_up.role_of(str(trial.fault.get("target"))) == "server"
+
+
+def _has_work_of(step: Step, service: str) -> bool:
+    return any(kind.source == service and kind.is_request for kind in step.work)

@@ -1,0 +1,275 @@
+"""Learns what requests do without a fault. The application itself thus gives the right answer for every trial.
+
+`warm_up.py` takes the first samples. Those of two requests in a row are taken when a trial first needs them.
+"""
+
+import json
+from collections.abc import AsyncIterator, Sequence
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
+from dataclasses import dataclass, field
+from typing import NamedTuple
+from urllib.parse import parse_qsl, urlsplit
+
+import trio
+
+from chaosctl.analysis.history.effects import Trace
+from chaosctl.applications.execution.branches import Branches
+from chaosctl.applications.execution.changes import ChangeWatcher
+from chaosctl.applications.execution.client import TrialClient
+from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, Step
+from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
+from chaosctl.applications.oracle.judge import Judge
+from chaosctl.applications.oracle.rows import Redactor
+from chaosctl.applications.oracle.undone import effects_in
+from chaosctl.applications.records.trials import Answer, Change, Sample, Sampled, WarmUp
+from chaosctl.experiment.model import Race
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.application.queries import Backlog
+from chaosctl.runner.application.relay import Reply
+from chaosctl.runner.application.scenario import Request
+from chaosctl.runner.application.waiting import Unfinished, wait_for_work
+from chaosctl.services.traffic.labels import mask_name
+from chaosctl.support.units import NS_PER_MS
+
+SAMPLE_COUNT = 3
+
+MIN_WORK_PAUSE_NS = 500 * NS_PER_MS
+
+AFTERMATH_NS = 200 * NS_PER_MS
+"""Messages such as an ack follow the last write of a worker within this time."""
+
+
+class Observation(NamedTuple):
+    """A sample before it is recorded: with its secrets, and with its messages, including those of the background."""
+
+    replies: list[Reply]
+    changes: list[Change]
+    first_changes: list[Change]
+    messages: list[LabelledMessage]
+    outcome: str | None
+    """The entry of `[expect.outcomes]` that it had."""
+    has_stages: bool = False
+
+
+class WaitingCopies(NamedTuple):
+    """New copies of a scenario. Each of the `requests`, one for each step, is about to be sent."""
+
+    playbacks: list[Playback]
+    steps: Sequence[Step]
+    requests: list[Request]
+
+    @property
+    def has_given_up(self) -> bool:
+        """Whether a scenario has stopped waiting for an answer."""
+        return any(playback.copy and playback.copy.abandoned_request for playback in self.playbacks)
+
+    async def finish(self, replies: Sequence[Reply]) -> list[str] | None:
+        """Let the scenarios go on with these replies. Return the last output of one that fails by itself, or None."""
+        sent = list(zip(self.steps, self.requests, replies, strict=True))
+        for number, playback in enumerate(self.playbacks):
+            own = sorted(sent, key=lambda each: each[0].number) if len(self.playbacks) == 1 else [sent[number]]
+            step, request, reply = own[0]
+            request.respond(reply.response)
+            raced = own[-1] if own[-1][0] is not step else None
+            if not await playback.finish(after=step, raced=raced) and playback.copy:
+                return playback.copy.last_output()
+        return None
+
+
+@dataclass
+class Sampler:
+    """Takes the samples, and gives them to the `judge`. Scenarios serve their ports in `nursery`."""
+
+    application: Application
+    watcher: ChangeWatcher
+    client: TrialClient
+    nursery: trio.Nursery
+    redactor: Redactor = field(default_factory=Redactor)
+    work_pause_ns: int = MIN_WORK_PAUSE_NS
+    """The silence after which work in the background is over. It is longer than the interval of any poll."""
+
+    def __post_init__(self) -> None:
+        self._clock = self.client.clock
+        experiment = self.application.experiment
+        self.judge = Judge(WarmUp(), experiment.expect.ignore)
+        self.backlog = Backlog(self.application.queries, is_declared=bool(experiment.expect.pending))
+        self.branches = Branches(self.application, self.client, self.judge.warm_up)
+        self.scenarios = [Scenario(operation) for operation in experiment.system.operations()]
+        if experiment.workload.scenario:
+            self.scenarios.append(Scenario(None))
+
+    def steps(self) -> list[Step]:
+        return [step for scenario in self.scenarios for step in scenario.steps]
+
+    def start(self, scenario: Scenario) -> Playback:
+        workload = self.application.experiment.workload
+        return Playback(scenario, workload, self.client, self.nursery, hang_ns=self.application.timeout_ns)
+
+    @asynccontextmanager
+    async def copies_at(self, steps: Sequence[Step], race: Race | None) -> AsyncIterator[WaitingCopies]:
+        """Bring new copies up to the first of one or two steps, and end them afterwards. Raises Diverged."""
+        first = min(steps, key=lambda step: step.number)
+        donor = await self._donor(first, max(steps, key=lambda step: step.number))
+        with ExitStack() as stack:
+            count = 2 if race == "two-users" else 1
+            playbacks = [stack.enter_context(closing(self.start(first.scenario))) for _ in range(count)]
+            requests = [await playback.go_to(first) for playback in playbacks]
+            if count == 1:
+                requests = [
+                    playbacks[0].requests.get(each) or _predicted(playbacks[0], first, each, donor) for each in steps
+                ]
+            yield WaitingCopies(playbacks, steps, requests)
+
+    async def _donor(self, first: Step, later: Step) -> Transcript | None:
+        """Let another copy draw the free values of a request that is sent ahead of its time, if it has any."""
+        if later not in first.templates or not first.templates[later].needs_donor:
+            return None
+        with closing(self.start(later.scenario)) as playback:
+            await playback.go_to(later)
+            return playback.transcript()
+
+    # Taking samples.
+
+    async def require(self, steps: Sequence[Step], race: Race | None) -> None:
+        """Take a sample of one step, or of two in a row, unless there is one. Raises Diverged."""
+        if not self.judge.samples_of([step.name for step in steps], race):
+            await self.take(steps, race)
+
+    async def take(self, steps: Sequence[Step], race: Race | None) -> Observation:
+        """Take one more sample. Raises Diverged."""
+        observation = await self.observe_copy(steps, race)
+        self.add(self.sample_of(steps, race, observation))
+        return observation
+
+    async def observe_copy(self, steps: Sequence[Step], race: Race | None) -> Observation:
+        """Observe these steps of a new copy. Raises Diverged."""
+        for _ in range(SAMPLE_COUNT):  # An error may come from a dead connection that an earlier fault left in a pool.
+            async with self.copies_at(steps, race) as copies:
+                observation = await self.observe(steps, copies.requests)
+            if not any(reply.is_error for reply in observation.replies):
+                break
+        first = observation.replies[0]
+        if first.status != steps[0].status and steps[0].number <= steps[-1].number:
+            raise Diverged(f"{steps[0].name} got {first.status}", is_refusal=first.row.refused)
+        return observation
+
+    def sample_of(self, steps: Sequence[Step], race: Race | None, observation: Observation) -> Sample:
+        return Sample(
+            requests=[step.name for step in steps],
+            race=race,
+            answers=[self.answer_of(reply) for reply in observation.replies],
+            changes=self.redactor.redact(observation.changes),
+            first_changes=self.redactor.redact(observation.first_changes),
+            has_stages=observation.has_stages,
+        )
+
+    def add(self, sample: Sample) -> None:
+        self.judge.samples.append(sample)
+        self.application.journal.event(Sampled, sample=sample)
+
+    async def passes_scenario(
+        self, steps: Sequence[Step], race: Race | None, *, is_overtaken: bool = False, held_ns: int = 0
+    ) -> bool:
+        """Return whether the scenario passes if these steps come one after the other, or the second one first.
+
+        It gets their answers after `held_ns` at the earliest.
+        """
+        order = -1 if is_overtaken else 1
+        with suppress(Diverged):
+            async with self.copies_at(steps, race) as copies:
+                due_ns = self._clock.now_ns() + held_ns
+                observation = await self.observe(steps[::order], copies.requests[::order])
+                await self._clock.sleep_until(due_ns)
+                return await copies.finish(observation.replies[::order]) is None and not copies.has_given_up
+        return False
+
+    async def observe(
+        self, steps: Sequence[Step], requests: list[Request], *, answers_at_once: bool = False
+    ) -> Observation:
+        """Send requests one after the other, to one replica after the other, and wait for the work of each."""
+        await self.client.wait_for_quiet()
+        await self.watcher.begin({request.key for request in requests})
+        known_ids = {trace.id for trace in self.application.traces}
+        since_ns = self._clock.now_ns()
+        replies, changes = [], []
+        for replica, (step, request) in enumerate(zip(steps, requests, strict=True)):
+            sent_ns = self._clock.now_ns()
+            replies.append(await self.client.send(request, replica))
+            if answers_at_once:
+                request.respond(replies[0].response)
+            await self._wait_for_messages(step, steps, sent_ns)
+            changes.append(await self._changes_after_declared_work(known_ids))
+
+        traces = self.new_traces(known_ids)
+        if requests[-1] is requests[0] and len(requests) > 1:  # Its effects may rightly have happened twice.
+            self.application.judged_ids.update(trace.id for trace in traces)
+        first_changes = changes[0] if steps[0] is not steps[-1] else []
+        messages = self.client.messages_since(since_ns)
+        effects, outcomes = set(effects_in(changes[-1])), self.application.experiment.expect.outcomes
+        outcome = next((name for name, parts in outcomes.items() if set(parts) == effects), None)
+        return Observation(replies, changes[-1], first_changes, messages, traces[0].outcome if traces else outcome)
+
+    async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int) -> None:
+        """Wait until one of the steps of a sample causes no more messages."""
+        client = self.client
+        if step.quiet_ns and len(steps) == 1:  # An earlier sample has shown what to wait for.
+            await client.wait_for_messages(sent_ns, step.work)
+            await client.wait_for_quiet(step.quiet_ns)
+            return
+        await client.wait_for_quiet()
+        has_committed = any(message.commits for message in client.activity_since(sent_ns))
+        if (has_committed or not step.is_safe) and any(each.is_async or not each.quiet_ns for each in steps):
+            await client.wait_for_quiet(max(self.work_pause_ns, step.quiet_ns))
+
+    async def _changes_after_declared_work(self, known_ids: set[str]) -> list[Change]:
+        """Wait until new IDs have their effects, and the queries of `[expect.pending]` count nothing new."""
+        changes: list[Change] = []
+
+        async def look() -> Unfinished | None:
+            nonlocal changes
+            is_pending = self.application.experiment.expect.pending and await self.backlog.read()
+            changes = await self.watcher.read()
+            is_done = not is_pending and not any(trace.is_incomplete for trace in self.new_traces(known_ids))
+            return None if is_done and not self.watcher.error else Unfinished(self.application.timeout_ns)
+
+        await wait_for_work(self._clock, look)
+        return changes
+
+    def new_traces(self, known_ids: set[str]) -> list[Trace]:
+        """Return the traces of the other IDs, as of the last reading of the effects."""
+        return [trace for trace in self.application.traces if trace.id not in known_ids]
+
+    def answer_of(self, reply: Reply) -> Answer:
+        """Return what may be recorded of a reply."""
+        if (response := reply.response) is None:
+            return Answer(status=reply.status, is_error=reply.is_error)
+        body: object = response.body.decode(errors="replace")
+        shape: list[str] = []
+        with suppress(ValueError, RecursionError):
+            body = json.loads(response.body)
+        if isinstance(body, dict):
+            shape = sorted(
+                {mask_name(key.encode(errors="replace")) for key, value in body.items() if value is not None}
+            )
+        if response.location:
+            target = urlsplit(response.location.partition("#")[0].rpartition("]")[2])
+            shape += [mask_name(part.encode()) for part in (target.path, *dict(parse_qsl(target.query)))]
+        cells = self.watcher.flattener().cells({"body": body, "cookies": response.cookies})
+        return Answer(
+            status=reply.status,
+            shape=self.redactor.digest(repr(shape)) if shape else "",
+            digest=self.redactor.digest(repr(sorted((path, str(cell)) for path, cell in cells.items()))),
+            is_error=reply.is_error,
+        )
+
+
+def _predicted(playback: Playback, first: Step, later: Step, donor: Transcript | None) -> Request:
+    """Return the request that a copy will send after the answer to its current one. Raises Diverged."""
+    if later not in first.templates:
+        raise Diverged(f"{later.name} cannot be sent before the answer to {first.name}")
+    try:
+        http = predict(first.templates[later], playback.transcript(), donor)
+    except Unpredictable as error:
+        raise Diverged(f"{later.name} cannot be sent ahead of its time: {later.scenario.explain(error)}") from None
+    return Request(later.label, playback.id, http, is_idempotent=later.is_idempotent, expected=later.expected_statuses)

@@ -1,0 +1,49 @@
+"""Notes the stack traces that programs log during a trial."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import pairwise
+
+from chaosctl.applications.execution.client import TrialClient
+from chaosctl.applications.records.stack_traces import stack_traces
+from chaosctl.applications.records.trials import StackTrace, Trial
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.runner.application.logs import LogMark
+
+MAX_TRACES = 4
+"""For the first attempt, and for all retries."""
+
+
+class StackWatcher:
+    """Made before the warm-up, so that it can tell the traces that need no fault."""
+
+    def __init__(self, client: TrialClient) -> None:
+        self._client = client
+        self._start = LogMark(client.members)
+        self._usual: set[StackTrace] = set()
+
+    def learn(self) -> None:
+        self._usual = set(self._between(self._start, LogMark(self._client.members)))
+
+    @contextmanager
+    def watching(self, trial: Trial) -> Iterator[None]:
+        """Surround the requests of a trial, and the wait for their work."""
+        marks: list[LogMark] = []  # At the first request, and at the first retry.
+
+        def mark_request(message: LabelledMessage) -> None:
+            if not (message.connection or message.is_answer) and len(marks) < (1 if trial.race else 2):
+                marks.append(LogMark(self._client.members))
+
+        with self._client.watching(mark_request):
+            yield
+        marks.append(LogMark(self._client.members))
+        for traces, (start, end) in zip((trial.stacks, trial.retry_stacks), pairwise(marks), strict=False):
+            traces.extend(self._between(start, end)[:MAX_TRACES])
+
+    def _between(self, start: LogMark, end: LogMark) -> list[StackTrace]:
+        traces = []
+        for name, nodes in self._client.system.replicas().items():
+            service = self._client.system.services[name]
+            for node in () if service.kind or service.stub else nodes:
+                traces += stack_traces(start.lines_until(end, node), name)
+        return [trace for trace in traces if trace not in self._usual]

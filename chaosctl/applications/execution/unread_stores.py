@@ -1,0 +1,155 @@
+"""Finds the stores that requests use, and whose changes no trial can see.
+
+    a service       gets commits, is no server that we read, and passes nothing on. MongoDB is one, and PgBouncer is not
+    a link          to a server or a stub is encrypted, or has a protocol that we do not know
+    a table         has rows that our login may not see
+    a SQLite file   is written during the request
+
+A store does not count if a declared effect is read from it.
+"""
+
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, suppress
+from pathlib import PurePath
+
+import trio
+
+from chaosctl.applications.execution.client import MessageKind
+from chaosctl.applications.execution.playback import Diverged, Step
+from chaosctl.applications.execution.samples import Observation, Sampler
+from chaosctl.applications.oracle.normal import bare_name
+from chaosctl.applications.records.trials import KnownRequest, WarmUp
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.services.servers.queries import SqliteQuery, query_of
+from chaosctl.services.servers.system import load_system
+from chaosctl.services.traffic.labels import UNREAD_REQUEST
+
+Files = dict[str, list[str]]
+"""Paths by service."""
+
+
+class UnreadStores:
+    """Create it before the first sample, and call `record` when the rest of the warm-up is known."""
+
+    def __init__(self, sampler: Sampler, warm_up: WarmUp) -> None:
+        self._sampler = sampler
+        self._client = sampler.client
+        self._services = sampler.client.system.services
+        self._queries = sampler.application.queries
+        self._warm_up = warm_up
+        self._since_s, self._since_ns = time.time(), sampler.client.clock.now_ns()
+
+    async def record(self, observations: Mapping[Step, Sequence[Observation]]) -> None:
+        warm_up = self._warm_up
+        programs = [name for name, each in warm_up.services.items() if each.role in ("api", "worker")]
+        files = await self._written_files(self._since_s, {name: [] for name in programs})
+        files_by_step = await self._files_by_step(files)
+        for step in self._sampler.steps():
+            request = warm_up.request(step.name)
+            request.unread_stores = {
+                **dict(self._unread_services([each.messages for each in observations[step]])),
+                **dict.fromkeys(self._hidden_tables(request), "has rows that chaosctl's login may not see"),
+                **dict.fromkeys(sorted(files_by_step[step]), "is a SQLite file"),
+            }
+        used = {name for request in warm_up.requests for name in request.unread_stores}
+        if others := sorted((_names(files) | self._sampler.watcher.hidden) - used):
+            warm_up.notes.append(
+                f"Stores that cannot be read, and that no request was seen to write: {', '.join(others)}."
+            )
+        warm_up.gaps += self._client.traffic.tls_problems(self._since_ns)
+        for name in await self._sources_of_effects(files) if used else ():
+            for request in warm_up.requests:
+                request.unread_stores.pop(name, None)
+
+    # Services and tables.
+
+    def _unread_services(self, samples: list[list[LabelledMessage]]) -> Iterator[tuple[str, str]]:
+        # Unread traffic has one label, so a write may look like a heartbeat. It counts if every sample has it.
+        commits = set.intersection(*map(self._commits, samples))
+        commits = commits.union(*map(self._commits, map(self._client.without_background, samples)))
+        for call in sorted(commits):
+            if why := self._why_unread(call, commits):
+                yield call.dest, why
+
+    def _commits(self, messages: list[LabelledMessage]) -> set[MessageKind]:
+        """Return those that programs have sent to another service."""
+        kinds = {self._client.kind_of(each) for each in messages if each.commits and not each.is_answer}
+        role_of = self._warm_up.role_of
+        return {kind for kind in kinds if role_of(kind.source) in ("api", "worker") and kind.source != kind.dest}
+
+    def _why_unread(self, call: MessageKind, commits: set[MessageKind]) -> str:
+        table = self._services[call.dest]
+        if table.stub or self._warm_up.services[call.dest].is_readable:
+            return self._why_link_is_unread(call.dest) if call.label == UNREAD_REQUEST else ""
+        if table.kind:
+            return "" if load_system(table.kind).is_broker else "is a server that chaosctl cannot read"
+        passes_on = any(each.source == call.dest for each in commits) or any(
+            source == call.dest and self._warm_up.services[dest].is_readable for source, dest in self._warm_up.links
+        )
+        return "" if passes_on else "may keep data, and has neither a `kind` nor `stub = true`"
+
+    def _why_link_is_unread(self, service: str) -> str:
+        reasons = self._client.traffic.why_unread
+        reason = next(reasons[node] for node in self._client.system.replicas()[service] if node in reasons)
+        advice = ": turn that off for this test" if reason in ("TLS", "compression") else ""
+        return f"gets traffic that chaosctl cannot read ({reason}{advice})"
+
+    def _hidden_tables(self, request: KnownRequest) -> list[str]:
+        calls_function = any(name.endswith("()") for name in request.writes)  # It may write to any table.
+        hidden = sorted(self._sampler.watcher.hidden)
+        return [name for name in hidden if calls_function or bare_name(name) in request.writes]
+
+    # SQLite.
+
+    async def _written_files(self, since_s: float, among: Files) -> Files:
+        """Return the files of these services that were written since then. An empty list stands for all."""
+        files: Files = {}
+
+        async def ask(service: str) -> None:
+            result = await self._queries.run(SqliteQuery(since_s, among[service]), service)
+            if result.error:
+                self._warm_up.notes.append(f"Whether {service} writes to a SQLite file: {result.error}")
+            elif result.rows:
+                files[service] = result.rows
+
+        async with trio.open_nursery() as nursery:
+            for service in among:
+                nursery.start_soon(ask, service)
+        return files
+
+    async def _files_by_step(self, files: Files) -> defaultdict[Step, set[str]]:
+        """Run the scenarios once more, if there are such files. A step that is not reached may write to all."""
+        names: defaultdict[Step, set[str]] = defaultdict(lambda: _names(files))
+        for scenario in self._sampler.scenarios if files else ():
+            with closing(self._sampler.start(scenario)) as playback, suppress(Diverged):
+                for step in scenario.steps:
+                    if request := await playback.take(step):
+                        since_s = time.time()
+                        observation = await self._sampler.observe([step], [request])
+                        await self._client.clock.sleep(self._sampler.work_pause_ns if step.commits else 0)  # A worker.
+                        names[step] = _names(await self._written_files(since_s, files))
+                        request.respond(observation.replies[0].response)
+        return names
+
+    # Effects.
+
+    async def _sources_of_effects(self, files: Files) -> set[str]:
+        """Return the stores from which effects are read: whom each query calls, or else the service that it asks."""
+        client = self._client
+        sources = {name for effect in self._warm_up.effects.values() for name in effect.tables}
+        for effect in self._sampler.application.experiment.expect.effects.values():
+            service = self._queries.service_of(effect)
+            called = set(self._services)
+            for _ in range(2):  # A heartbeat may come during one.
+                since_ns = client.clock.now_ns()
+                await self._queries.run(query_of(effect), service)
+                calls = [client.kind_of(each) for each in client.messages_since(since_ns) if not each.is_answer]
+                called &= {call.dest for call in calls if call.source == service}
+            sources |= called or {service, *_names({service: files.get(service, [])})}
+        return sources
+
+
+def _names(files: Files) -> set[str]:
+    return {PurePath(path).name for paths in files.values() for path in paths}

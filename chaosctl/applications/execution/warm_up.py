@@ -1,0 +1,469 @@
+"""Gets to know an application before the first trial.
+
+1. Run each scenario once. That shows its steps, and fills pools and caches.
+2. Watch the idle application. What it changes and sends by itself, such as a heartbeat or a poll, is ignored later.
+3. Run each scenario three more times, and take a sample of every step. The writes that all its samples have in common
+   are its *work*, which trials wait for, unless they also come without a request (`background.py`).
+4. Learn which neighbouring requests can be sent at the same time (`prediction.py`).
+
+Further instances of a search get the `Lessons` of the first. They take the same samples, but wait and probe less.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from functools import reduce
+from http import HTTPStatus
+from operator import and_
+
+import msgspec
+
+from chaosctl.applications.execution.background import IDLE_NS, PAUSE_FACTOR, Background, Idle, longest_pause_ns
+from chaosctl.applications.execution.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKind
+from chaosctl.applications.execution.locks import find_lock
+from chaosctl.applications.execution.playback import Diverged, Scenario, Step
+from chaosctl.applications.execution.prediction import Transcript, Unpredictable, learn
+from chaosctl.applications.execution.samples import AFTERMATH_NS, SAMPLE_COUNT, Observation, Sampler
+from chaosctl.applications.execution.unread_stores import UnreadStores
+from chaosctl.applications.execution.usual_messages import unreachable_writes, usual_messages
+from chaosctl.applications.oracle.normal import is_among
+from chaosctl.applications.oracle.undone import effects_in
+from chaosctl.applications.records.trials import KnownEffect, KnownLock, KnownRequest, KnownService, UsualMessage
+from chaosctl.experiment.model import EffectQuery
+from chaosctl.experiment.services.workloads import why_it_forgets
+from chaosctl.faults.network.labelled import LabelledMessage, common_label
+from chaosctl.runner.application.scenario import Request
+from chaosctl.services.traffic.labels import mask_name
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_S
+
+MAX_TICK_WATCH_NS = 10 * NS_PER_S
+"""A slower timer hardly falls into every sample of a step."""
+
+MAX_OUTCOME_ATTEMPTS = 30
+"""If one request in five has a certain outcome, this many requests find it with a probability of 99.9 %."""
+
+NEIGHBOURS = 2
+"""A request may race with this many of those after it."""
+
+
+class Lessons(msgspec.Struct):
+    """The results of a warm-up that follow from the application's code, and not from the data of one instance."""
+
+    idle: Idle | None = None
+    tested_ticks: set[MessageKind] = set()
+    """The commits that might have come from a timer. Those that do are part of `idle`."""
+    locks: dict[str, KnownLock | None] = {}
+    """By request."""
+
+
+class WarmUpRun:
+    """Fills in the sampler's steps, and what its judge and its client know. `say` shows what it waits for."""
+
+    def __init__(self, sampler: Sampler, background: Background, say: Callable[[str], None]) -> None:
+        self._background = background
+        self._sampler = sampler
+        self._client = sampler.client
+        self._say = say
+        self._warm_up = sampler.judge.warm_up
+        self._observations: defaultdict[Step, list[Observation]] = defaultdict(list)
+        self._lessons = Lessons()
+        self._transcripts: list[Transcript] = []
+        self._kinds_of_first_run: set[MessageKind] = set()
+        self._rows_of_first_run: Counter[str] = Counter()  # How many it has added to each table, or removed.
+
+    async def discover_steps(self) -> None:
+        """Run each scenario once. Raises RunError if one is not usable."""
+        self._say("running the scenario once")
+        self._rows_of_first_run.subtract(await self._sampler.watcher.count_rows())
+        for scenario in self._sampler.scenarios:
+            with closing(self._sampler.start(scenario)) as playback:
+                try:
+                    scenario.steps = await playback.discover_steps()
+                except Diverged as error:
+                    assert playback.copy, "only a command can hang"
+                    raise playback.copy.hang_error(str(error)) from None
+                if playback.copy:
+                    playback.copy.require_passed(is_first=True)
+                if playback.copy and not scenario.steps:
+                    raise playback.copy.silence_error()
+
+    async def learn(self, known: Lessons) -> Lessons:
+        """Take the other steps, without those that are `known`. Raises RunError if a scenario is not usable."""
+        sampler, warm_up = self._sampler, self._warm_up
+        self._say("watching the idle application")
+        self._lessons.locks |= known.locks
+        if known.idle and await self._background.adopt(known.idle):
+            self._lessons.tested_ticks |= known.tested_ticks
+        else:
+            await self._background.watch_first()
+        self._kinds_of_first_run = self._kinds(self._client.messages_since(0))
+        self._rows_of_first_run.update(await sampler.watcher.count_rows())
+        await sampler.backlog.reset()
+        unread_stores = UnreadStores(sampler, warm_up)
+        for number in range(1, SAMPLE_COUNT + 1):
+            self._say(f"taking samples without a fault, {number} of {SAMPLE_COUNT}")
+            for scenario in sampler.scenarios:
+                await self._sample_whole(scenario)
+        await self._rule_out_timers()
+        await sampler.backlog.learn_logs()
+
+        _name_steps(sampler.steps())
+        for step in sampler.steps():
+            sampler.redactor.learn([observation.changes for observation in self._observations[step]])
+        for step in sampler.steps():
+            for observation in self._observations[step]:
+                sampler.add(sampler.sample_of([step], None, observation))
+            warm_up.requests.append(await self._describe_request(step))
+            await self._find_lock(step)
+        self._say("pairing neighbouring requests")
+        for scenario in sampler.scenarios:
+            await self._find_neighbours(scenario)
+        self._describe_application()
+        self._require_outcomes()
+        await unread_stores.record(self._observations)
+        self._lessons.idle = self._background.for_other_instances()
+        return self._lessons
+
+    # Samples.
+
+    async def _sample_whole(self, scenario: Scenario) -> None:
+        """Run a scenario to its end, and take a sample of each step. A read that it leaves out is no step."""
+        with closing(self._sampler.start(scenario)) as playback:
+            playback.learns_labels = True
+            try:
+                for step in scenario.steps:
+                    if request := await playback.take(step):
+                        observation = await self._observe(step, request)
+                        request.respond(observation.replies[0].response)
+                        self._add_sample(step, observation)
+                rest = await playback.pass_on_the_rest()
+            except Diverged as error:
+                assert playback.copy, "only a command can hang"
+                raise playback.copy.hang_error(str(error)) from None
+            if playback.copy:
+                playback.copy.require_passed(is_first=False)
+                left_out = [step for step in scenario.steps if step not in playback.requests]
+                if not all(each.is_safe for each in left_out) or not all(request.is_safe for request in rest):
+                    advice = "Only GET requests may vary. Create shared data in `setup`"
+                    raise playback.copy.error("sends other requests when it runs again", advice)
+                scenario.steps = [step for step in scenario.steps if step not in left_out]
+                self._transcripts.append(playback.transcript())
+
+    async def _observe(self, step: Step, request: Request) -> Observation:
+        """Read one sample of each step at its commits. The first may not wait for all work, so take a later one."""
+        sampler, earlier = self._sampler, self._observations[step]
+        is_due = bool(earlier) and not any(each.has_stages for each in earlier)
+        servers = sampler.application.queries.services_that_answer("tables")
+        with sampler.watcher.stages.watching(servers if is_due else ()):
+            observation = await sampler.observe([step], [request], answers_at_once=step.is_last)
+        return observation._replace(has_stages=is_due and sampler.watcher.stages.is_complete)
+
+    def _add_sample(self, step: Step, observation: Observation) -> None:
+        observations = self._observations[step]
+        observations.append(observation)
+        self._client.learn_labels(observations[0].messages, observation.messages)
+        step.status = observation.replies[0].status
+        if observation.replies[0].outage_status != step.outage_status:
+            step.outage_status = 0
+        self._learn_work(step)
+
+    def _learn_work(self, step: Step) -> None:
+        """Update what the samples of a step say about its work."""
+        client, observations = self._client, self._observations[step]
+        caused = self._caused_messages(step)
+        commits = [[client.kind_of(message) for message in each if message.commits] for each in caused]
+        step.commits = [kind for kind in dict.fromkeys(commits[0]) if all(kind in others for others in commits)]
+        visible = set().union(*map(self._visible_kinds, observations))
+        detached = set().union(*map(self._detached_kinds, observations))
+        if detached.isdisjoint(visible.intersection(step.commits)):  # Then a key that expires is the only result.
+            visible |= detached & set().union(*map(self._expiring_kinds, observations))
+        step.work = list(filter(visible.__contains__, step.commits))
+        step.background_work = list(filter(detached.__contains__, step.work))
+        pause_ns = round(PAUSE_FACTOR * self._pause_in_work_ns(caused, commits))
+        step.quiet_ns = max(AFTERMATH_NS, pause_ns) if step.is_async else QUIET_NS
+        if len(observations) > 1:  # One sample may have met a stall.
+            client.raise_wait_limit(min(self._duration_ns(step, each) for each in observations))
+
+    def _pause_in_work_ns(self, samples: list[list[LabelledMessage]], commits: list[list[MessageKind]]) -> float:
+        """Return the longest pause that belongs to the work of a step.
+
+        Timers send usual kinds of messages too. Each would make the next sample longer, which would meet more timers.
+        So reads and repeated commits without an ID count only if all samples have them, and only up to a limit.
+        """
+        usual = reduce(and_, map(Counter, commits))
+        certain_ns = max(self._pause_until_ns(each, Counter(set(usual))) for each in samples)
+        repeats_ns = max(self._pause_until_ns(each, usual) for each in samples)
+        likely_ns = max(repeats_ns, min(map(longest_pause_ns, samples)))
+        return max(certain_ns, min(likely_ns, max(IDLE_NS, self._sampler.work_pause_ns / PAUSE_FACTOR)))
+
+    def _pause_until_ns(self, messages: list[LabelledMessage], commits: Counter[MessageKind]) -> int:
+        """Return the longest pause until these commits, and all messages with an ID, have come."""
+        left, end = commits.copy(), 0
+        for number, message in enumerate(messages, 1):
+            kind = self._client.kind_of(message)
+            if message.ids or (message.commits and left[kind] > 0):
+                left[kind] -= message.commits
+                end = number
+        return longest_pause_ns(messages[:end])
+
+    def _caused_messages(self, step: Step) -> list[list[LabelledMessage]]:
+        """Return the messages of each sample that have an ID, or have come every time and at least twice.
+
+        A sample that waited for any other would wait for the next tick of a timer, and so make it look like work.
+        """
+        activities = [self._client.without_background(each.messages) for each in self._observations[step]]
+        usual = set.intersection(*map(self._kinds, activities))
+        if len(activities) == 1:  # A label with `*` for a random word is known only after the second sample.
+            usual = set(filter(self._was_in_first_run, usual))
+        return [
+            [each for each in activity if each.ids or self._client.kind_of(each) in usual] for activity in activities
+        ]
+
+    def _was_in_first_run(self, kind: MessageKind) -> bool:
+        return any(kind[:2] == old[:2] and common_label(old.label, kind.label) for old in self._kinds_of_first_run)
+
+    def _visible_kinds(self, observation: Observation) -> set[MessageKind]:
+        """Return the messages that may change what trials compare. In Redis, that is a result and no passing job."""
+        application, client = self._sampler.application, self._client
+        queues = (
+            set() if application.experiment.expect.effects else set(application.queries.services_that_answer("backlog"))
+        )
+        keys = [change for change in observation.changes if change.store == "redis"]
+        lasting = {change.table.replace("{id}", "*") for change in keys if not change.expires}
+        has_key_with_id = any("{id}" in change.table for change in keys)
+
+        def is_visible(message: LabelledMessage) -> bool:
+            if queues.isdisjoint(client.kind_of(message)[:2]):
+                return True
+            is_about_request = has_key_with_id and message.ids and message.writes
+            return bool(is_about_request or lasting.intersection(map(client.name_of, message.writes)))
+
+        return self._kinds(filter(is_visible, observation.messages))
+
+    def _expiring_kinds(self, observation: Observation) -> set[MessageKind]:
+        """Return the messages that write a key which expires, but outlasts a trial."""
+        changes = self._sampler.judge.without_ignored(observation.changes)
+        keys = {change.table for change in changes if change.expires and not change.is_fleeting}
+        return self._kinds(each for each in observation.messages if keys & set(map(self._client.name_of, each.writes)))
+
+    def _kinds(self, messages: Iterable[LabelledMessage]) -> set[MessageKind]:
+        return set(map(self._client.kind_of, messages))
+
+    def _duration_ns(self, step: Step, observation: Observation) -> int:
+        """Return the time from a request to its answer, or to the end of its work."""
+        work_ns = [each.time_ns for each in observation.messages if self._client.kind_of(each) in step.work]
+        return max([observation.replies[0].row.time, *work_ns]) - observation.messages[0].time_ns
+
+    def _detached_kinds(self, observation: Observation) -> set[MessageKind]:
+        """Return the messages that come after the answer, or from a program that nobody has called."""
+        client = self._client
+        activity = [(message, client.kind_of(message)) for message in client.without_background(observation.messages)]
+        called = {kind.dest for each, kind in activity if not each.is_answer and not client.is_server(kind.source)}
+        return {
+            kind
+            for message, kind in activity
+            if message.time_ns > observation.replies[0].row.time
+            or (kind.dest if message.is_answer else kind.source) not in called
+        }
+
+    # Timers that the first watch has missed.
+
+    async def _rule_out_timers(self) -> None:
+        """Test whether the commits that nothing ties to a request also come without one."""
+        background, steps = self._background, self._sampler.steps()
+        tied = set().union(*map(self._tied_kinds, steps))
+        messages = [message for step in steps for each in self._observations[step] for message in each.messages]
+        written = background.possible_ticks(messages)
+        ticks = written.keys() - tied - self._lessons.tested_ticks
+        self._lessons.tested_ticks |= ticks
+        for _ in range(2):  # The first may be late work of the last sample.
+            if not ticks:
+                return
+            self._say("watching the idle application for timers")
+            watch = await background.watch_for(ticks, max(map(self._longest_period_ns, ticks)))
+            ticks &= background.possible_ticks(watch.messages).keys()
+
+        # A timer that changes a table only after a request does that request's work.
+        served = set().union(*map(self._usual_tables, steps)) - {change.table for change in watch.changes}
+        ticks = {kind for kind in ticks if not any(is_among(table, written[kind]) for table in served)}
+        background.learn_timers(watch, ticks, tied)
+        self._client.wait_limit_ns = MIN_WAIT_LIMIT_NS
+        for step in steps:
+            self._learn_work(step)
+
+    def _tied_kinds(self, step: Step) -> set[MessageKind]:
+        """Return the messages that a step has caused before its answer, or with an ID, in every sample."""
+        tied = [
+            self._kinds(
+                message for message in each.messages if message.ids or message.time_ns <= each.replies[0].row.time
+            )
+            for each in self._observations[step]
+        ]
+        return set.intersection(*tied)
+
+    def _usual_tables(self, step: Step) -> set[str]:
+        return set.intersection(*({change.table for change in each.changes} for each in self._observations[step]))
+
+    def _longest_period_ns(self, kind: MessageKind) -> int:
+        """Return the time within which a message comes again, if a timer has sent it since the first sample."""
+        since_ns = min(samples[0].messages[0].time_ns for samples in self._observations.values() if samples)
+        seen = [each for each in self._client.messages_since(since_ns) if self._client.kind_of(each) == kind]
+        return min(MAX_TICK_WATCH_NS, round(PAUSE_FACTOR * (longest_pause_ns(seen) or IDLE_NS)))
+
+    # What the plan and the judge need to know.
+
+    async def _describe_request(self, step: Step) -> KnownRequest:
+        """Return a step with its usual messages, for each way in which it can end.
+
+        For example, an order may end as paid or as refunded. Only the second has the messages of the refund. If we
+        mixed the two, those messages would not be in every sample, and would get no faults.
+        """
+        outcomes = self._possible_outcomes(step)
+        if not any(each.has_stages for each in self._observations[step]):
+            self._warm_up.notes.append(f"Whether {step.name} can be undone: it could not be read at each commit.")
+        if step.outage_status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            self._warm_up.notes.append(f"A success of {step.name}, which gets {step.status} without any fault.")
+        messages: dict[str, UsualMessage] = {}
+        for group in await self._samples_by_outcome(step, outcomes):
+            usual = usual_messages([_relevant_messages(step, each) for each in group], self._client)
+            messages = {str(message): message for message in usual} | messages
+            late = usual_messages([each.messages for each in group], self._client)
+            self._warm_up.gaps += [
+                f"No fault can aim at a write of {step.name}, because its label is never the same: {kind}."
+                for kind in unreachable_writes([each.messages for each in group], late, self._client)
+            ]
+        resized = [table for table, count in self._rows_of_first_run.items() if count]
+        return KnownRequest(
+            name=step.name,
+            status=step.status,
+            is_safe=step.is_safe,
+            is_idempotent=step.is_idempotent,
+            is_async=step.is_async,
+            outcome="" if step.scenario.operation else self._observations[step][0].outcome or "",
+            has_outcomes=bool(outcomes),
+            messages=list(messages.values()),
+            first_tables=sorted(table for table in resized if is_among(table, step.first_writes)),
+        )
+
+    def _possible_outcomes(self, step: Step) -> list[str]:
+        """Return the outcomes of a step if it has several without a fault. A scenario mostly insists on one."""
+        if contract := self._sampler.application.contracts.get(step.scenario.operation or ""):
+            outcomes = list(contract.outcomes)
+        else:
+            seen = {each.outcome for each in self._observations[step]}
+            outcomes = [] if None in seen else sorted(filter(None, seen))
+        return outcomes if len(outcomes) > 1 else []
+
+    async def _find_lock(self, step: Step) -> None:
+        request = self._warm_up.request(step.name)
+        messages = usual_messages([each.messages for each in self._observations[step]], self._client)
+        try:
+            if step.name not in self._lessons.locks:
+                self._lessons.locks[step.name] = await find_lock(self._sampler, step, request, messages)
+            request.lock = self._lessons.locks[step.name]
+        except Diverged as error:
+            self._warm_up.notes.append(f"Whether {step.name} takes a lock that expires: {error}.")
+
+    async def _samples_by_outcome(self, step: Step, outcomes: list[str]) -> list[list[Observation]]:
+        """Take samples until each outcome has enough. Return those of each that has, or else all as one group."""
+        observations = self._observations[step]
+        counts = Counter(each.outcome for each in observations)
+        while any(counts[name] < SAMPLE_COUNT for name in outcomes) and len(observations) < MAX_OUTCOME_ATTEMPTS:
+            observations.append(await self._sampler.take([step], None))
+            counts[observations[-1].outcome] += 1
+        self._warm_up.notes += [
+            f'The outcome "{name}" of {step.name}, which {counts[name]} of {len(observations)} requests had without a '
+            "fault. To test its messages, let an operation cause it."
+            for name in outcomes
+            if counts[name] < SAMPLE_COUNT
+        ]
+        groups = [[each for each in observations if each.outcome == name] for name in outcomes]
+        return [group for group in groups if len(group) >= SAMPLE_COUNT] or [observations]
+
+    async def _find_neighbours(self, scenario: Scenario) -> None:
+        sizes = Counter(step.group for step in scenario.steps)
+        steps = [step for step in scenario.steps if step.commits or not step.is_safe or sizes[step.group] > 1]
+        for position, step in enumerate(steps):
+            request = self._warm_up.request(step.name)
+            for later in steps[position + 1 : position + 1 + NEIGHBOURS]:
+                other = self._warm_up.request(later.name)
+                if later.group != step.group:
+                    if not request.shares_data_with(other):
+                        continue
+                    try:
+                        step.templates[later] = learn(self._transcripts, step.number, later.number)
+                    except Unpredictable as error:
+                        request.neighbours[later.name] = scenario.explain(error)
+                        continue
+                request.neighbours[later.name] = ""
+                await self._learn_overtaking(later, step)
+
+    async def _learn_overtaking(self, later: Step, step: Step) -> None:
+        """A request that usually writes nothing may do so if it comes first. Learn its messages then."""
+        request = self._warm_up.request(later.name)
+        if (later.commits and request.writes) or request.messages_if_first or later.is_safe:
+            return
+        with suppress(Diverged):
+            observation = await self._sampler.take([later, step], "together")
+            answered_ns = observation.replies[0].row.time
+            messages = [each for each in observation.messages if each.time_ns <= answered_ns]
+            request.messages_if_first = usual_messages([messages], self._client)
+
+    def _describe_application(self) -> None:
+        application, warm_up = self._sampler.application, self._warm_up
+        system = application.experiment.system
+        queries = application.queries
+        readable = {*queries.services_that_answer("tables"), *queries.services_that_answer("backlog")}
+        called = {*system.client_facing_services(), *(dest for _, dest in self._client.links)}
+        for name, nodes in system.replicas().items():
+            table = system.services[name]
+            service = KnownService(role="api" if name in called else "worker", replicas=len(nodes))
+            if table.kind or table.stub or table.leave_out:
+                service.role = "left out" if table.leave_out else "server" if table.kind else "stub"
+            service.why_it_forgets = why_it_forgets(name, table.kind, table.options) or ""
+            service.is_readable = name in readable
+            warm_up.services[name] = service
+        warm_up.links = sorted(self._client.links)
+        if self._client.relay.has_tunnelled:
+            warm_up.notes.append("What the scenario sends through a WebSocket. It was only passed on.")
+        warm_up.contracts = application.contracts
+        warm_up.effects = {
+            name: KnownEffect(may_repeat=effect.times == "at-least-once", tables=self._sources_of(effect))
+            for name, effect in application.experiment.expect.effects.items()
+        }
+        warm_up.tables = sorted(self._sampler.watcher.table_names())
+        warm_up.too_large = sorted(self._sampler.watcher.too_large)
+        warm_up.settle_s = application.settle_ns / NS_PER_S
+
+    def _require_outcomes(self) -> None:
+        """Raises RunError if `[expect.outcomes]` would apply to no request."""
+        warm_up = self._warm_up
+        warm_up.outcomes = self._sampler.application.experiment.expect.outcomes
+        if warm_up.outcomes and not warm_up.contracts and not any(each.outcome for each in warm_up.requests):
+            effects = {step.name: effects_in(self._observations[step][0].changes) for step in self._sampler.steps()}
+            seen = "".join(f" {name} has {', '.join(found)}." for name, found in effects.items() if found)
+            raise RunError(f"expect.outcomes: no request of the scenario has exactly the effects of an outcome.{seen}")
+
+    def _sources_of(self, effect: EffectQuery) -> list[str]:
+        """Return the tables, keys or stubs from which an effect is read. A command may read the log of any stub."""
+        if effect.sql or effect.redis:
+            keys = [mask_name(word.encode()) for word in (effect.redis or [])[1:2]]
+            return keys or sorted(self._sampler.watcher.table_names() & set(re.findall(r"[\w.]+", effect.sql or "")))
+        stubs = [name for name, service in self._warm_up.services.items() if service.role == "stub"]
+        return [effect.service] if effect.service in stubs else stubs if effect.command else []
+
+
+def _name_steps(steps: list[Step]) -> None:
+    label_counts: Counter[str] = Counter()
+    for step in steps:
+        label_counts[step.label] += 1
+        number = label_counts[step.label]
+        step.name = step.label if number == 1 else f"{step.label} #{number}"
+
+
+def _relevant_messages(step: Step, observation: Observation) -> list[LabelledMessage]:
+    """Return the messages at which a fault can change the result. Work that no trial can see is left out."""
+    answered_ns = observation.replies[0].row.time
+    return [message for message in observation.messages if step.is_async or message.time_ns <= answered_ns]

@@ -1,0 +1,62 @@
+"""Says what happened while a replica was away. A slow takeover is no bug, and neither is none: the data decides."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from chaosctl.applications.records.trials import Absence, Trial, WarmUp
+
+_STATES = {"pause": "paused", "reset": "isolated", "crash": "down"}
+
+
+def takeover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
+    """Yield the longest takeover for each program and kind of fault, or else the longest wait for one."""
+    groups: defaultdict[tuple[str, str], list[Absence]] = defaultdict(list)
+    for trial in trials:
+        if trial.absence and trial.hits_active_replica and not trial.missed:
+            groups[str(trial.fault.get("target")), _state(trial)].append(trial.absence)
+    for (name, state), absences in sorted(groups.items()):
+        if times := [each.takeover_s for each in absences if each.takeover_s is not None]:
+            yield f"{name}: another replica took over {max(times):.1f} s after the active one was {state}."
+        else:
+            length_s = max(each.length_s for each in absences)
+            advice = _how_to_outlast(name, warm_up, max(each.lease_s for each in absences))
+            yield f"{name}: no replica took over while the active one was {state} for {length_s:.0f} s. {advice}"
+
+
+def untested_failovers(trials: list[Trial], warm_up: WarmUp) -> Iterator[str]:
+    """Yield the failovers that were missed, and the programs that may have a leader and got none."""
+    failovers = [trial for trial in trials if trial.is_failover]
+    for trial in failovers:
+        if trial.missed:
+            yield f"The {'request after the ' * trial.is_follow_up}{trial.name}: {trial.missed}."
+    for name, service in warm_up.services.items():
+        if service.may_have_leader and all(trial.fault.get("target") != name for trial in failovers):
+            yield f"A failover of {name}. That needs a request for which it writes something in the background."
+
+
+def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
+    """Yield what a finding says about the replica that failed. `is_repeated` is whether too much work was done."""
+    if (absence := trial.absence) is None:
+        return
+    role = "standby" if trial.fault.get("standby") else "active replica"
+    takeover = "" if absence.takeover_s is None else f" Another replica took over after {absence.takeover_s:.1f} s."
+    what = f"was {_state(trial)} for {absence.length_s:.1f} s" if absence.length_s else "lost one connection"
+    yield f"The {role} {absence.node} {what}.{takeover}"
+    if trial.is_follow_up:
+        yield "This request came after it was back."
+    if is_repeated and not trial.hits_active_replica:
+        yield "Two replicas may lead at once."
+
+
+def _state(trial: Trial) -> str:
+    return _STATES.get(str(trial.fault.get("kind")), "away")
+
+
+def _how_to_outlast(name: str, warm_up: WarmUp, lease_s: float) -> str:
+    service = warm_up.services.get(name)
+    if service is None or not service.may_have_leader:
+        return "If its jobs have a longer lease, shorten that or raise `settle`."
+    lease = f"A lease in {', '.join(service.leases)}" if service.leases else "Its lock"
+    if lease_s:
+        return f"{lease} had {lease_s:.0f} s left, and was not outlasted. Shorten it, or raise `recovery_timeout`."
+    return f"{lease} was not outlasted. If it expires, shorten it or raise `recovery_timeout`."

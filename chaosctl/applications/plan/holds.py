@@ -1,0 +1,90 @@
+"""Chooses the messages that are held until something happens (`applications/execution/holds.py`).
+
+Such a trial waits for a timer of the application. So each kind of call gets one, and not each request.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from chaosctl.applications.records.trials import KnownRequest, UsualMessage, WarmUp, route_of
+from chaosctl.experiment.model import Race, Until
+
+
+class LongHold(NamedTuple):
+    """A trial with `until`. `other` is the second request of a race "together"."""
+
+    request: KnownRequest
+    message: UsualMessage
+    until: Until
+    race: Race | None = None
+    other: str = ""
+
+
+def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHold]:
+    """Return one hold for each kind of call, in the request that does most."""
+    holds: dict[object, LongHold] = {}
+    for request in sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each)))):
+        links = {(each.message.source, each.message.dest) for each in holds.values()}
+        calls = *_calls(request, warm_up, links), *_after_prepare(request, warm_up)[:1]
+        for hold in (*_under_lock(request, warm_up), *calls, *_inserts(request, warm_up)):
+            # One label of SQL stands for any statement on its table, and only some of those may be fenced.
+            route = route_of(request.name) if hold.until == "lock-expiry" else ""
+            holds.setdefault((str(hold.message), hold.race, route), hold)
+    return list(holds.values())
+
+
+def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, str]]) -> Iterator[LongHold]:
+    """Yield the calls between programs. A caller that only passes a request on has little to compensate."""
+    commits = _commits(request)
+    for call in commits:
+        if warm_up.role_of(call.source) not in ("api", "worker") or warm_up.role_of(call.dest) != "api" or call.nth > 1:
+            continue
+        steps = [each for each in commits if each.source == call.source]
+        remote = [each for each in steps if warm_up.role_of(each.dest) != "server"]
+        # The first call to a participant may be cancelled. A later one, such as a Confirm, is retried until it works.
+        is_first = call is next(each for each in remote if each.dest == call.dest)
+        if len(steps) > 1 or (call.source, call.dest) not in tested_links:
+            yield LongHold(request, call, "compensation" if is_first and len(remote) > 1 else "timeout")
+
+
+def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
+    """Return the step after each prepared branch, if something runs in the background that may be a recovery."""
+    steps = pairwise(_commits(request) if warm_up.polls else ())
+    return [LongHold(request, after, "recovery") for before, after in steps if before.is_prepare]
+
+
+def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
+    """The second request must want the same lock. One that is idempotent may do no harm to its own repetition."""
+    if not request.lock:
+        return
+    rivals = [name for name in _neighbours(request, warm_up) if request.lock.name in warm_up.request(name).writes]
+    guarded = list(map(str, request.lock.guarded))
+    for write in (each for each in request.messages if str(each) in guarded):
+        if request.is_idempotent or not request.has_outcomes:
+            yield LongHold(request, write, "lock-expiry", "twice")
+        if rivals:
+            yield LongHold(request, write, "lock-expiry", "together", rivals[0])
+        elif request.is_idempotent or request.has_outcomes:
+            yield LongHold(request, write, "lock-expiry", "two-users")
+
+
+def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
+    """Yield the commit of each insert into a polled table. Two users hardly wait for each other's rows."""
+    polled = set(warm_up.polled if request.is_async else ())
+    inserts = {each.exchange for each in request.messages if "INSERT " in each.label and polled & set(each.writes)}
+    for commit in _commits(request):
+        program = warm_up.services.get(commit.source)
+        can_be_overtaken = program and (program.role == "api" or program.replicas > 1)
+        if commit.exchange in inserts and commit.nth == 1 and can_be_overtaken:
+            yield LongHold(request, commit, "poll", "two-users")
+
+
+def _neighbours(request: KnownRequest, warm_up: WarmUp) -> list[str]:
+    """Return the later and the earlier requests with which it can be raced."""
+    later = [name for name, why_not in request.neighbours.items() if not why_not]
+    return later + [each.name for each in warm_up.requests if each.neighbours.get(request.name) == ""]
+
+
+def _commits(request: KnownRequest) -> list[UsualMessage]:
+    return [each for each in request.messages if each.commits and not (each.is_answer or each.is_delivery)]

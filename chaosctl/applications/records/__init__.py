@@ -1,0 +1,1 @@
+"""What a search records. Every other part of `applications/` writes or reads these types."""

@@ -1,0 +1,200 @@
+"""The two files that `explore` adds to the first run of an application. Times are in seconds.
+
+    search.json     what was planned, and which runs took part. It is saved after each trial.
+    explore.json    the verdict, which follows from search.json and those runs (`trials/exploration.py`)
+
+Each *instance* of the application is a run of its own. The folders of the others are inside that of the first.
+"""
+
+from pathlib import Path
+from typing import Any, Literal
+
+import msgspec
+
+from chaosctl.analysis.history.files.folder import read_json, safe_join, validate_json
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.request_flow import RequestFlow, trial_flow
+from chaosctl.applications.records.trials import StackTrace
+
+SEARCH_FILE = "search.json"
+EXPLORATION_FILE = "explore.json"
+
+
+class PlannedTrial(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """An entry of the plan."""
+
+    name: str
+    fault: dict[str, Any]
+    """Its entry in `[[faults]]`."""
+    covers: str = ""
+    """The commit or the race that it tests. A pass needs one trial of each. Other trials may be missed."""
+    is_long: bool = False
+    fallback: "PlannedTrial | None" = None
+    """Takes its place if the two requests of a race share a connection."""
+
+
+class SearchRun(msgspec.Struct, kw_only=True):
+    """One instance of the application."""
+
+    path: list[str]
+    """From the folder of search.json."""
+    repeats: bool = False
+    """Whether it only repeats the trials that went wrong in the others."""
+    trials: list[str] | None = None
+    """Those whose result the search has taken. None stands for all in the recording."""
+    is_disturbed: bool = False
+    """Whether another instance may have interfered with it after those trials."""
+
+
+class Search(msgspec.Struct, kw_only=True):
+    """The content of search.json."""
+
+    experiment: str
+    file: str = ""
+    """The application's file, from the folder of search.json."""
+    expect_overrides: list[str] = []
+    """The arguments of `--set` that change `[expect]`."""
+    plan: list[PlannedTrial] = []
+    runs: list[SearchRun] = []
+    why_stopped: str = ""
+    """Why trials of the plan were left, if any were."""
+    why_not_repeated: str = ""
+    is_interrupted: bool = False
+    resume_command: str = ""
+    """Empty if no trial and no suspect is left."""
+    shared_file: str = ""
+    """One that several instances may have written."""
+    notes: list[str] = []
+    """What the plan leaves out by design."""
+    remarks: list[str] = []
+    tests: dict[str, str] = {}
+    """The file of the regression test, by the name of its trial."""
+    workers: int = 1
+    """The largest number of instances that took trials at the same time."""
+    first_suspect_s: float | None = None
+    search_s: float = 0.0
+    """Both count from the first trial."""
+    wall_s: float = 0.0
+
+
+class Statement(msgspec.Struct):
+    """A message that decides a finding. In a race, its `sender` is the "first" or the "second" request."""
+
+    sender: str
+    receiver: str
+    text: str
+    """Its SQL without values, or else its label."""
+    note: str
+    """What became of it."""
+
+
+class LoggedTrace(StackTrace, frozen=True):
+    """A stack trace of a finding."""
+
+    occasion: str
+    """Such as "during the retry"."""
+
+
+class Finding(msgspec.Struct, kw_only=True):
+    """Trials that went wrong for the same cause."""
+
+    title: str
+    verdict: Literal["fail", "unknown"]
+    cause: str
+    keys: list[str]
+    """The keys of `[expect.accept]` that accept all its trials: one for each request and kind of symptom."""
+    question: str = ""
+    """What the user must decide, if the recording cannot tell. Those keys answer it with a yes."""
+    requests: list[str]
+    faults: list[str]
+    """The fault of each of these trials. The fields below are about the first trial."""
+    details: list[str]
+    """Sentences on what was found, and on why it is not proven."""
+    subjects: list[str] = []
+    """The tables, stubs and effects that are wrong."""
+    rows: list[tuple[str, str, str]] = []
+    """A heading, and then each value that differs: its name, what the trial left, and what a sample leaves."""
+    statements: list[Statement] = []
+    commits: str = ""
+    """A sentence on which of the request's usual commits have lasted."""
+    stacks: list[LoggedTrace] = []
+    remedy: str = ""
+    file: str = ""
+    """The regression test, if its trial has gone wrong again on new servers."""
+    run: list[str] = []
+    """The run that has the trial, as the parts of a path from the folder of explore.json."""
+    trial: int
+    """The position of the trial in that run."""
+
+    def flow_in(self, folder: Path) -> RequestFlow:
+        """Read the messages of the trial, given the folder of explore.json. Raises BadInput for a damaged run."""
+        return trial_flow(read_run(safe_join(folder, *self.run)).recording, self.trial, self.subjects)
+
+
+class TriedRequest(msgspec.Struct, kw_only=True):
+    """How many trials of one request have happened. A race of two different requests counts for both."""
+
+    name: str
+    faults: int = 0
+    races: int = 0
+    left: int = 0
+    """Those of the plan that did not run."""
+
+
+class ApplicationExploration(msgspec.Struct, kw_only=True):
+    """The output of `explore --json` for an application."""
+
+    experiment: str
+    folder: str
+    verdict: Literal["pass", "fail", "unknown"]
+    expected: str
+    """The verdict that the experiment file expects."""
+    exit_code: int
+    why: str
+    is_interrupted: bool
+    requests: list[TriedRequest]
+    planned: int
+    """The number of trials that were planned."""
+    tried: int
+    """The number of trials that happened."""
+    not_tried: dict[str, list[str]] = {}
+    """The other trials of the plan, by a reason such as "did not run, because --time was over"."""
+    resume_command: str = ""
+    """Goes on with a search that was cut short."""
+    endings: dict[str, int] = {}
+    """How many of those whose changes were compared are "done", "undone", "neither" or, if any, "unclear"."""
+    findings: list[Finding]
+    accepted: list[str]
+    """The findings that `[expect.accept]` has, each with its reason."""
+    remarks: list[str]
+    """What was unusual, but is no failure."""
+    gaps: list[str]
+    """What should have been tested and was not. Each prevents a pass."""
+    not_tested: list[str]
+    """What an exploration leaves out by design."""
+    not_compared: dict[str, list[str]]
+    """Tables, columns and keys, by the reason."""
+    workers: int
+    first_finding_s: float | None
+    """The time until the first finding, if any. Like `search_s`, it counts from the first trial."""
+    search_s: float
+    wall_s: float
+    """The real time that the whole command took."""
+
+    def __bool__(self) -> bool:
+        """Whether it was as expected, so that `assert explore(...)` cannot hide a failure."""
+        return self.exit_code == 0
+
+
+def read_exploration(folder: Path) -> ApplicationExploration | None:
+    """Return the exploration in a run folder, or None for an ordinary run. Raises BadInput if it is damaged."""
+    file = safe_join(folder, EXPLORATION_FILE)
+    content = read_json(file)
+    return None if content is None else validate_json(file, content, ApplicationExploration)
+
+
+def read_search(folder: Path) -> Search | None:
+    """Return the search in a run folder, or None for an ordinary run. Raises BadInput if it is damaged."""
+    file = safe_join(folder, SEARCH_FILE)
+    content = read_json(file)
+    return None if content is None else validate_json(file, content, Search)

@@ -1,0 +1,512 @@
+"""What the runner records about trials. `applications/oracle/` judges from these records alone.
+
+A *trial* is one request to an idle application, with one fault. In a *race*, that fault holds a message of the request
+while a second request runs. A *sample* is the same without a fault, and one request after the other. Both have the
+answers of the requests, and their *changes*: the rows, Redis keys, calls to stubs and declared effects that differ
+afterwards.
+"""
+
+import re
+from typing import Any, Literal
+
+import msgspec
+
+from chaosctl.analysis.history.effects import Contract
+from chaosctl.analysis.history.event_types.runner import RunnerEvent
+from chaosctl.experiment.model import TAKEOVER, Race
+
+CLIENTS = "clients"
+"""Takes the place of a service's name if a message comes from a client or goes to one."""
+
+
+class Moment(msgspec.Struct, frozen=True, array_like=True):
+    """A time in a cell."""
+
+    at_s: float
+    """Since 1970."""
+    ahead_s: float
+    """From the start of the trial or sample."""
+
+    def __str__(self) -> str:
+        return TIME
+
+
+TIME = "<time>"
+"""Takes the place of a time inside a text."""
+
+Cell = float | str | Moment | None
+Store = Literal["effect", "call", "mail", "table", "redis"]
+"""Where a change is. Those that tell a reader most come first."""
+
+_SQL_LABEL = re.compile(
+    r"(^|; )((SELECT|INSERT|UPDATE|DELETE|REPLACE|MERGE|TRUNCATE|CALL|COPY|COMMIT|PREPARE|ROLLBACK) [^/]"
+    r"|(SQL|DO|EXECUTE|LOAD|XA)\b)"
+)
+
+
+class Record(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """Leaves its defaults out of the recording."""
+
+
+class Change(Record, kw_only=True):
+    """A row that is new, changed or gone. A Redis key, a call, a mail and an ID of an effect are rows too."""
+
+    store: Store = "table"
+    table: str
+    """Or the name of the stub, of the effect, or of the key with `*` for what varies."""
+    verb: Literal["new", "changed", "gone"] = "new"
+    cells: dict[str, tuple[Cell, Cell]] = {}
+    """The old and the new value of each column or JSON path that differs."""
+    traits: dict[str, str] = {}
+    """What the cells leave out, such as which row it is (`applications/oracle/traits.py`)."""
+    passed: dict[str, list[Cell]] = {}
+    """The values that a cell was seen to have between those two."""
+    stage: int = 0
+    last_stage: int = 0
+    """The numbers of the readings that first showed the change, and its end. Rows of one commit share a number."""
+    is_foreign: bool = False
+    """Whether the row has the ID of an earlier request, and not that of this one."""
+    is_settled: bool = False
+    """For such a row: whether the work of that request was over before this one began."""
+    has_own_id: bool = False
+    newest_of: dict[str, list[str]] = {}
+    """For a number that has changed: the tables whose newest row has it as its key."""
+    expires: bool = False
+    is_fleeting: bool = False
+    """Whether it expires so soon that a trial may outlast it."""
+    idempotency_key: int = 0
+
+    @property
+    def has_only_traits(self) -> bool:
+        return self.verb == "changed" and not self.cells
+
+    def step_at(self, path: str) -> float:
+        """Return by how much a number has risen, from 0 if it is new. Other cells give 0."""
+        old, new = self.cells.get(path, (None, None))
+        return new - (old or 0) if isinstance(new, float) and isinstance(old, float | None) else 0
+
+
+class Answer(Record, kw_only=True):
+    """What a client got."""
+
+    status: str
+    """That of HTTP, or "no answer". An operation of the file has "ok", "refused" or "error"."""
+    shape: str = ""
+    """The keys at the top of a JSON body, or the target of a redirect. They tell an error that has status 200."""
+    digest: str = ""
+    """Of the body and the cookies, without times."""
+    is_error: bool = False
+    """Whether it is neither a success nor the "no" of a healthy application."""
+
+    @property
+    def is_refusal(self) -> bool:
+        return not self.is_error and self.status.startswith(("4", "5", "refused"))
+
+
+class Sample(Record, kw_only=True):
+    """Requests without a fault, one after the other."""
+
+    requests: list[str]
+    """Their names. There are two if the sample is for a race."""
+    race: Race | None = None
+    answers: list[Answer]
+    changes: list[Change] = []
+    first_changes: list[Change] = []
+    """For two different requests: the changes of the first alone."""
+    has_stages: bool = False
+    """Whether the servers were read between each two commits."""
+    begins_series: bool = False
+    """Whether the programs were restarted for it, because a sample had differed after a fault."""
+
+
+class UsualMessage(Record, kw_only=True):
+    """A message that a request causes every time, so that a fault can wait for it. Its ends are services."""
+
+    source: str
+    dest: str
+    label: str
+    nth: int = 1
+    with_id: bool = False
+    """Whether `nth` counts only the messages that carry the request's ID."""
+    is_answer: bool = False
+    commits: bool = False
+    """Whether it asks for a lasting change, or confirms one."""
+    is_prepare: bool = False
+    """Whether it prepares a branch of a two-phase commit."""
+    is_delivery: bool = False
+    """Whether it hands a job to a program: from a server unasked, or in the answer to a poll."""
+    exchange: int = 0
+    """The same for a call and its answer, and within a transaction."""
+    reads: list[str] = []
+    writes: list[str] = []
+    """Tables or Redis keys."""
+    locks: bool = False
+    is_refusable: bool = False
+    """Whether a fault can answer it with a status."""
+
+    @property
+    def is_sql(self) -> bool:
+        """Whether it is a statement of SQL that may use a table."""
+        return bool(_SQL_LABEL.search(self.label))
+
+    @property
+    def caller(self) -> str:
+        return self.dest if self.is_answer else self.source
+
+    @property
+    def callee(self) -> str:
+        return self.source if self.is_answer else self.dest
+
+    def __str__(self) -> str:
+        if self.dest == CLIENTS:
+            return f"the answer of {self.source} to the client"
+        return f"{self.source} -> {self.dest}: {self.label}" + (f" #{self.nth}" if self.nth > 1 else "")
+
+
+class KnownLock(Record, kw_only=True):
+    """A lock that expires: a Redis key, or a row of a table."""
+
+    name: str
+    lasts_s: float = 0.0
+    """0 if the data does not show that."""
+    guarded: list[UsualMessage] = []
+    """The writes that most likely rely on it."""
+    tokens: list[tuple[str, str]] = []
+    """The table and the path of each fencing token: a counter that rises by 1 whenever the lock is taken."""
+
+
+def route_of(request: str) -> str:
+    """Return the name of a request without its number: "POST /pay #2" runs the same code as "POST /pay"."""
+    return request.partition(" #")[0]
+
+
+class KnownRequest(Record, kw_only=True):
+    """A request of the scenario, or an operation of the file."""
+
+    name: str
+    """Such as `POST /orders/*`, with ` #2` if an earlier request has that name."""
+    status: str = ""
+    """Of its usual answer."""
+    is_safe: bool = False
+    """Whether its method promises to change nothing."""
+    is_idempotent: bool = False
+    is_async: bool = False
+    """Whether some of its work comes after its answer, or from a worker."""
+    outcome: str = ""
+    """For a request of the scenario: the entry of `[expect.outcomes]` that its first sample has."""
+    has_outcomes: bool = False
+    """Whether `[expect.outcomes]` lets it end in several ways. Only its effects are compared then."""
+    messages: list[UsualMessage] = []
+    messages_if_first: list[UsualMessage] = []
+    """For a request that usually writes nothing: those that it causes if it overtakes the one before it."""
+    first_tables: list[str] = []
+    """The tables and keys that it wrote in the scenario's first run, and that gained or lost rows in that run."""
+    lock: KnownLock | None = None
+    neighbours: dict[str, str] = {}
+    """The next requests that touch its data, each with why the two cannot be raced, or ""."""
+    unread_stores: dict[str, str] = {}
+    """The stores that it uses, that cannot be read and that have no effect, whether or not the file ignores them.
+
+    Each is named as in `expect.ignore`, with a clause that says why, such as "is a SQLite file".
+    """
+
+    @property
+    def reads(self) -> set[str]:
+        return {name for message in self.messages for name in message.reads}
+
+    @property
+    def writes(self) -> set[str]:
+        return {name for message in self.messages for name in message.writes}
+
+    def shares_data_with(self, other: "KnownRequest") -> bool:
+        """Return whether one writes a table or key that the other uses. A protocol that we cannot read hides that."""
+        ours, theirs = (
+            {each.dest for each in one.messages if each.commits and not each.is_answer} for one in (self, other)
+        )
+        is_hidden = bool(ours & theirs) and not (self.writes or other.writes)
+        return is_hidden or self._writes_data_of(other) or other._writes_data_of(self)
+
+    def _writes_data_of(self, other: "KnownRequest") -> bool:
+        """Two servers may each have a table of one name. But one that is only read may be a replica of the other."""
+        written = {(each.callee, name) for each in self.messages for name in each.writes}
+        theirs = {(each.callee, name) for each in other.messages for name in (*each.reads, *each.writes)}
+        return bool(written & theirs or self.writes & (other.reads - other.writes))
+
+
+class KnownService(Record, kw_only=True):
+    """A service of the application."""
+
+    role: Literal["api", "worker", "server", "stub", "left out"]
+    """Clients call an "api". A "worker" is any other program."""
+    replicas: int = 1
+    why_it_forgets: str = ""
+    """For a server that is set up to lose acknowledged data in a crash."""
+    is_readable: bool = False
+    """For a server: whether chaosctl reads its data or its queues."""
+    has_standby: bool = False
+    """Whether one replica did all work in the background, and polled in another way than the rest."""
+    leases: list[str] = []
+    """The tables and keys that it writes when idle or elected, and that no request changes. Heartbeats too."""
+
+    @property
+    def may_have_leader(self) -> bool:
+        return self.has_standby or bool(self.leases)
+
+
+class KnownEffect(Record, kw_only=True):
+    """An entry of `[expect.effects]`."""
+
+    may_repeat: bool = False
+    tables: list[str] = []
+    """The tables, keys or stubs from which its query reads."""
+
+
+class WarmUp(Record, kw_only=True):
+    """What the runner has learned about the application before the first trial."""
+
+    services: dict[str, KnownService] = {}
+    requests: list[KnownRequest] = []
+    links: list[tuple[str, str]] = []
+    """Each service that has called another, with that one."""
+    polls: list[tuple[str, str]] = []
+    """Those links that the idle application uses."""
+    polled: list[str] = []
+    """The tables and keys that the idle application touches."""
+    idle_changes: list[Change] = []
+    contracts: dict[str, Contract] = {}
+    effects: dict[str, KnownEffect] = {}
+    outcomes: dict[str, list[str]] = {}
+    tables: list[str] = []
+    """Those that are read."""
+    too_large: list[str] = []
+    work_pause_s: float = 0.0
+    """The silence after which work in the background is over."""
+    settle_s: float = 0.0
+    gaps: list[str] = []
+    notes: list[str] = []
+
+    @property
+    def outline(self) -> list[str]:
+        """What all warm-ups of one application agree on: the requests that may change data, with their answers."""
+        return [f"{request.name} with status {request.status}" for request in self.requests if not request.is_safe]
+
+    @property
+    def needs_last_readings(self) -> bool:
+        """Whether the end of a run may show what no trial does: an effect that repeats late, or an unused server."""
+        servers = {name for name, service in self.services.items() if service.role == "server"}
+        return bool(self.contracts or servers - {dest for _, dest in self.links})
+
+    def request(self, name: str) -> KnownRequest:
+        return next((each for each in self.requests if each.name == name), KnownRequest(name=name))
+
+    @property
+    def tokens(self) -> set[tuple[str, str]]:
+        """The fencing tokens of all locks. A request that is refused draws one too."""
+        return {token for request in self.requests if request.lock for token in request.lock.tokens}
+
+    @property
+    def has_worker(self) -> bool:
+        return any(service.role == "worker" for service in self.services.values())
+
+    def role_of(self, service: str) -> str:
+        return self.services[service].role if service in self.services else "client"
+
+
+class TracedId(Record, kw_only=True):
+    """How often each declared effect of an operation lists one ID."""
+
+    operation: str
+    id: str
+    counts: dict[str, int]
+    is_acknowledged: bool = False
+    is_earlier: bool = False
+    """Whether it had all its effects before the trial."""
+
+
+class Outage(Record, kw_only=True):
+    """The application did not work after a trial."""
+
+    what: str
+    did_restart_help: bool
+    is_proven: bool
+    """Whether a healthy application would have worked by then."""
+
+
+class InDoubt(Record, kw_only=True):
+    """Branches of a two-phase commit stayed prepared, until chaosctl rolled them back."""
+
+    servers: list[str]
+    waited_s: float
+    is_proven: bool
+    """Whether the application's recovery had its whole time."""
+
+
+class Absence(Record, kw_only=True):
+    """One replica was paused, isolated or down."""
+
+    node: str
+    length_s: float = 0.0
+    """0 for a standby that acted as the leader after a single reset."""
+    takeover_s: float | None = None
+    """After what time another one acted in its place."""
+    lease_s: float = 0.0
+    """If none did: how long the lease had left when the replica failed, or 0 if the data does not show that."""
+
+
+class StackFrame(msgspec.Struct, frozen=True):
+    """A line of the program's own code."""
+
+    file: str
+    """As it was logged. If it `is_installed`, from site-packages or node_modules on."""
+    line: int
+    function: str = ""
+    code: str = ""
+    is_installed: bool = False
+
+
+class StackTrace(msgspec.Struct, frozen=True):
+    """An error that a program has logged, with the innermost frame first."""
+
+    service: str
+    error: str
+    frames: tuple[StackFrame, ...]
+
+
+MAX_TRIAL_MESSAGES = 2000
+
+
+class Trial(Record, kw_only=True):
+    """What the runner saw during one trial."""
+
+    name: str
+    fault: dict[str, Any] = {}
+    """Its entry in `[[faults]]`."""
+    requests: list[str]
+    """The names. In a race, the first is held."""
+    race: Race | None = None
+    key: str = ""
+    """The ID of the first request."""
+    missed: str = ""
+    """Why the fault or the race did not happen; empty if it did."""
+    is_serialized: bool = False
+    """Whether a race was missed because the second request only waited inside the program."""
+    answers: list[Answer] = []
+    """Of each request that was sent, the retries included."""
+    changes: list[Change] = []
+    changes_before_retry: list[Change] | None = None
+    """Those of the first attempt. None without a retry, or if they could not be read or were not yet decided."""
+    traces: list[TracedId] = []
+    sample_count: int = 0
+    """How many samples there were when it began."""
+    later_sample: Sample | None = None
+    """One that differed after the fault. It teaches nothing."""
+    unread: str = ""
+    """Why the changes could not be read."""
+    pending: str = ""
+    """Why work might still have come when the wait ended."""
+    is_cut_short: bool = False
+    """Whether its wait was short, because an earlier trial had waited for the same in vain."""
+    written_after_fault: list[str] = []
+    """The tables that programs wrote between the fault and the first answer."""
+    in_doubt: InDoubt | None = None
+    has_deadlock: bool = False
+    hung_s: float = 0.0
+    """How long a program waited for a stub, if it never gave up."""
+    held_s: float = 0.0
+    """How long a fault with `until` held its message."""
+    not_outlasted: str = ""
+    """Why that hold ended before what it waited for, with the length of the timer."""
+    expired_lock: str = ""
+    """The lock that the hold has outlasted."""
+    has_stale_write: bool = False
+    """Whether the servers still took all writes of its old holder, whatever that request then answered."""
+    scenario_output: list[str] | None = None
+    """Its last lines, if the scenario went on and failed, although it passes without the fault."""
+    has_scenario_timed_out: bool = False
+    """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
+    outage: Outage | None = None
+    absence: Absence | None = None
+    is_follow_up: bool = False
+    """Whether this is the second record of a failover: of one more request, after the replica has come back."""
+    messages: list[int] = []
+    second_messages: list[int] = []
+    """The IDs of all its messages, and of those of the second request of a race."""
+    stacks: list[StackTrace] = []
+    retry_stacks: list[StackTrace] = []
+    """Those that were logged until the client's first retry, and from then on."""
+
+    @property
+    def reset_for_stacks(self) -> dict[str, Any] | None:
+        """The fault that may make a program log where it sends the message of this trial, if that is not known.
+
+        A race logs nothing, nor does a program that is killed. The crash of a server makes all its callers log.
+        """
+        if "when" not in self.fault or (self.stacks and not self.race and self.fault.get("kind") != "crash"):
+            return None
+        return {"kind": "reset", "request": self.requests[0], "when": self.fault["when"]}
+
+    @property
+    def until(self) -> str:
+        """What its message is held for, or ""."""
+        until = self.fault.get("until")
+        return until if isinstance(until, str) else ""
+
+    @property
+    def is_failover(self) -> bool:
+        return self.until == TAKEOVER
+
+    @property
+    def hits_active_replica(self) -> bool:
+        """False for a standby and in a follow-up, where the active replica's message is only held."""
+        return self.is_failover and not (self.is_follow_up or self.fault.get("standby"))
+
+    @property
+    def has_stalled_leader(self) -> bool:
+        return self.hits_active_replica and self.fault.get("kind") == "pause"
+
+    @property
+    def has_broken_something(self) -> bool:
+        """False if a message was only held or delayed, which justifies no retry."""
+        return self.fault.get("kind", "delay") != "delay" or bool(self.until and not self.race)
+
+
+class WarmedUp(RunnerEvent):
+    """The application is known well enough for trials."""
+
+    warm_up: WarmUp
+
+
+class Sampled(RunnerEvent):
+    """A sample was taken."""
+
+    sample: Sample
+
+    def __post_init__(self) -> None:
+        if not 0 < len(self.sample.requests) == len(self.sample.answers):
+            raise ValueError("a sample needs requests, and one answer for each")
+
+
+class RestartSampled(RunnerEvent):
+    """A program was killed and started without any request. Many write something then."""
+
+    service: str
+    changes: list[Change]
+
+
+class ResetTried(RunnerEvent):
+    """A connection was reset only to get a stack trace. This trial is not judged."""
+
+    trial: Trial
+
+
+class TrialEnded(RunnerEvent):
+    """A trial has ended, with its waits and probes."""
+
+    trial: Trial
+
+    def __post_init__(self) -> None:
+        trial = self.trial
+        if len(trial.requests) != (2 if trial.race else 1) or (trial.race and len(trial.answers) > 2):
+            raise ValueError("a trial has one request, and a race has two with at most two answers")
+        if not isinstance(trial.fault.get("when", {}), dict):
+            raise ValueError("`when` must be a table")

@@ -1,0 +1,94 @@
+"""The exploration of an application for CI: JUnit's test cases, GitHub's annotations, and its summary."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import product
+from pathlib import Path
+from xml.etree.ElementTree import Element, SubElement
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.applications.records.exploration import ApplicationExploration, Finding, TriedRequest
+from chaosctl.applications.records.trials import StackFrame
+from chaosctl.applications.reports import findings_text
+from chaosctl.reports.ci.github import format_annotation
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.support.text import printable
+
+SUMMARY_COLUMNS = 110
+MAX_SOURCE_CHARS = 1 << 20
+
+
+def test_cases(exploration: ApplicationExploration) -> Iterator[Element]:
+    """Yield a case for the verdict, which passes exactly if chaosctl exits with 0, and one for each request."""
+    name = printable(exploration.experiment)
+    case = Element("testcase", classname=name, name="verdict")
+    tag = "system-out" if exploration else "error" if exploration.verdict == "unknown" else "failure"
+    attributes = {} if exploration else {"message": f"{exploration.verdict}: {printable(exploration.why)}"}
+    SubElement(case, tag, attributes).text = "\n".join(map(printable, [exploration.why, *exploration.gaps]))
+    yield case
+    yield from (_request_case(exploration, request) for request in exploration.requests)
+
+
+def annotations(exploration: ApplicationExploration, file: str, repository: Path) -> list[str]:
+    """Return an annotation for each finding of an unexpected result, and at least one.
+
+    It is at the innermost logged line that the repository has, or else at the application's `file` there.
+    """
+    if exploration:
+        return []
+    notes = []
+    for finding in exploration.findings:
+        frames = [frame for trace in finding.stacks[:1] for frame in trace.frames]
+        places = (place for frame in frames for place in _places_of(frame, repository.resolve(), Path(file).parent))
+        text = "\n".join(map(printable, _lines(finding)))
+        notes.append(format_annotation(finding.verdict, *next(places, (file, 1)), printable(finding.cause), text))
+    title = printable(exploration.experiment)
+    return notes or [format_annotation(exploration.verdict, file, 1, title, printable(exploration.why))]
+
+
+def _places_of(frame: StackFrame, repository: Path, project: Path) -> Iterator[tuple[str, int]]:
+    """Yield a frame's place in the repository. For a copy, as in a container, that line must have the logged code."""
+    logged = Path(frame.file)
+    tails = [Path(*logged.parts[start:]) for start in range(1 if frame.is_installed else len(logged.parts))]
+    for folder, tail in product((project, project / "src", Path(), Path("src")), tails):
+        with suppress(OSError, ValueError, RuntimeError):
+            path = (repository / folder / tail).resolve()
+            if path.is_relative_to(repository) and path.is_file() and (tail.is_absolute() or _has_code(path, frame)):
+                yield str(path.relative_to(repository)), frame.line
+
+
+def _has_code(path: Path, frame: StackFrame) -> bool:
+    with path.open(encoding="utf-8") as source:
+        lines = source.read(MAX_SOURCE_CHARS).split("\n")[frame.line - 1 : frame.line]
+    return bool(frame.code) and any(line.strip().startswith(frame.code) for line in lines)
+
+
+def markdown(exploration: ApplicationExploration, folder: Path) -> str:
+    """Return the report of the terminal as a block of code, in which untrusted text has no effect."""
+    lines = findings_text.render(exploration, folder, UNICODE, SUMMARY_COLUMNS).splitlines()
+    title = f"### chaosctl explore: {exploration.verdict}, with {count_text(len(exploration.findings), 'finding')}"
+    return "\n".join([title, "", *(f"    {line}" for line in lines), ""])
+
+
+def _request_case(exploration: ApplicationExploration, request: TriedRequest) -> Element:
+    case = Element("testcase", classname=f"{printable(exploration.experiment)}.requests", name=printable(request.name))
+    findings = [finding for finding in exploration.findings if request.name in finding.requests]
+    tried = f"{count_text(request.faults, 'fault')} and {count_text(request.races, 'race')}."
+    text = "\n".join(printable(line) for finding in findings for line in _lines(finding)) or tried
+    if findings and findings[0].verdict == "fail" and not exploration:
+        SubElement(case, "failure", message=printable(findings[0].title), type="finding").text = text
+    elif findings[0].verdict == "unknown" if findings else request.left or not request.faults + request.races:
+        missing = f"{count_text(request.left, 'trial')} did not run." if request.left else "No trial has happened."
+        why = findings[0].title if findings else missing
+        SubElement(case, "skipped", message=f"unknown: {printable(why)}")
+    else:
+        SubElement(case, "system-out").text = text
+    return case
+
+
+def _lines(finding: Finding) -> Iterator[str]:
+    yield finding.title
+    yield f"Fault: {finding.faults[0]}"
+    yield from findings_text.where_to_look(finding)
+    yield from findings_text.explanation(finding)
+    yield from (f"{heading}: {line}" for heading, line in findings_text.lines_to_copy(finding))

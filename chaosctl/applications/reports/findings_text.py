@@ -1,0 +1,200 @@
+"""Render what `chaosctl explore` found in an application, such as a shop with an API, a database and a worker.
+
+`explore` repeats each request with faults and races at its messages. A finding is one bug: a symptom, the faults that
+caused it, and an experiment file that repeats it. This sample is shortened:
+
+    ✗ FAIL  shop-dual-write  (expected pass)
+      "order" happened without "payment".
+      chaosctl ran 31 of 31 trials for 1 request in 58 s.
+
+    ✗ "order" happened without "payment".
+      Fault: reset at db -> api: answer to COMMIT (INSERT orders) [order]
+
+               api                        db
+      1.204 s  ├─ COMMIT (INSERT orders) ►│
+      1.206 s  │✗─────────────────────────┤ answer to COMMIT (INSERT orders) (connection reset)
+
+The report ends with what was not tested. The HTML page reuses the sentences of this text.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from textwrap import fill
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.applications.oracle.causes import accept_line
+from chaosctl.applications.records.exploration import ApplicationExploration, Finding, LoggedTrace
+from chaosctl.applications.records.trials import StackFrame
+from chaosctl.reports.commands import rerun_command
+from chaosctl.reports.searches import Headline, search_headline
+from chaosctl.reports.sequence.request import diagram_of_request
+from chaosctl.reports.sequence.text import diagram_lines
+from chaosctl.reports.symbols import Symbols
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import printable
+
+# The text lists only this many of each. explore.json has them all.
+MAX_OTHER_FAULTS = 3
+MAX_GAPS = 8
+MAX_NAMES = 4
+MAX_REASONS = 4
+MAX_FRAMES = 10
+
+MAX_COPIED_CHARS = 4000
+
+
+def render(
+    exploration: ApplicationExploration, folder: Path, symbols: Symbols, width: int, *, show_all: bool = False
+) -> str:
+    """Return the report, wrapped to about `width` columns. `folder` holds explore.json."""
+    lines = [str(headline(exploration, symbols)), *_wrap_indented(summary(exploration), width)]
+    for finding in exploration.findings:
+        diagram = diagram_of_request(finding.flow_in(folder))
+        lines += ["", f"{symbols.verdicts[finding.verdict]} {printable(finding.title)}"]
+        # The messages below are those of the first fault. `explanation` lists the other faults.
+        lines += _wrap_indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
+        lines += ["", *_table(finding.rows)] if finding.rows else []
+        lines += ["", *(f"  {line}" for line in diagram_lines(diagram, symbols, width - 2)), ""]
+        lines += _wrap_indented(where_to_look(finding), width, hang=8)
+        lines += _wrap_indented(explanation(finding), width)
+        lines += [f"  {heading}: {printable(line, MAX_COPIED_CHARS)}" for heading, line in lines_to_copy(finding)]
+
+    lines += ["", *_table(tried_rows(exploration))] if exploration.requests else []
+    for heading, sentences in sections(exploration, show_all=show_all):
+        lines += ["", heading, *_wrap_indented(sentences, width)]
+    if exploration.resume_command:
+        lines += ["", f"Go on with: {printable(exploration.resume_command, MAX_COPIED_CHARS)}"]
+    return "\n".join([*lines, "", printable(str(folder))])
+
+
+def headline(exploration: ApplicationExploration, symbols: Symbols) -> Headline:
+    expected = printable(exploration.expected)
+    is_expected = exploration.exit_code == ExitCode.PASSED
+    return search_headline(exploration.verdict, exploration.experiment, expected, symbols, is_expected=is_expected)
+
+
+def summary(exploration: ApplicationExploration) -> Iterator[str]:
+    """Yield the sentences below the headline."""
+    yield exploration.why
+    trials = count_text(exploration.planned, "trial")
+    requests = count_text(len(exploration.requests), "request")
+    workers = f", on {exploration.workers} instances" if exploration.workers > 1 else ""
+    yield f"chaosctl ran {exploration.tried} of {trials} for {requests} in {exploration.wall_s:.0f} s{workers}."
+    yield from _other_trials(exploration)
+    if any(exploration.endings.values()):
+        yield "Endings: {}.".format(", ".join(f"{name} {count}" for name, count in exploration.endings.items()))
+        if (others := exploration.tried - sum(exploration.endings.values())) > 0:
+            yield f"{count_text(others, 'trial')} compared no rows. A burst of resets tests only the recovery."
+
+
+def tried_rows(exploration: ApplicationExploration) -> list[tuple[str, ...]]:
+    """Return a heading, and a row for each request with the number of its trials."""
+    columns = 4 if any(request.left for request in exploration.requests) else 3
+    rows = [(each.name, str(each.faults), str(each.races), str(each.left)) for each in exploration.requests]
+    return [row[:columns] for row in [("Tried", "faults", "races", "not run"), *rows]]
+
+
+def where_to_look(finding: Finding) -> Iterator[str]:
+    """Yield the statements, the stack traces and the remedy as lines of text."""
+    if finding.statements:
+        yield f"{finding.commits} The deciding statements:".lstrip()
+    for each in finding.statements:
+        yield f"  {each.sender} -> {each.receiver}: {each.text}" + (f"  [{each.note}]" if each.note else "")
+    for trace in finding.stacks:
+        yield trace_heading(trace)
+        shown = sorted(trace.frames, key=lambda frame: frame.is_installed)[:MAX_FRAMES]
+        for frame in sorted(shown, key=trace.frames.index):
+            function, code = frame.function and f" in {frame.function}", frame.code and f": {frame.code}"
+            yield f"  {place_of(frame)}{function}{code}"
+        if left_out := len(trace.frames) - len(shown):
+            yield f"  {left_out} more in explore.json"
+    yield from advice(finding)
+
+
+def trace_heading(trace: LoggedTrace) -> str:
+    error = f'"{trace.error}"' if trace.error else "an error"
+    return f"{trace.service} logged {error} {trace.occasion}, at:"
+
+
+def place_of(frame: StackFrame) -> str:
+    return f"{frame.file.removeprefix(f'{Path.cwd()}/')}:{frame.line}"
+
+
+def advice(finding: Finding) -> Iterator[str]:
+    if not (finding.stacks or finding.question):
+        yield "No line of code is known. That needs a stack trace of Python or Node, on stdout or stderr."
+    if finding.remedy:
+        yield f"The usual remedy: {finding.remedy}"
+
+
+def explanation(finding: Finding) -> Iterator[str]:
+    """Yield the sentences below the messages of a finding."""
+    yield from finding.details
+    if others := finding.faults[1:]:
+        yield f"{count_text(len(others), 'other trial')} went wrong in a similar way:"
+        yield from (f"  {fault}" for fault in _truncate(others, MAX_OTHER_FAULTS))
+    if finding.question:
+        yield f"Question: {finding.question} If not, this is a bug. After your answer, run `chaosctl check`."
+
+
+def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
+    """Yield the command that runs the regression test of a finding, and the lines that accept it, with headings."""
+    if finding.file:
+        yield "It happened again on new servers. Repeat it", rerun_command(finding.file)
+    heading = "If yes, add to [expect.accept]" if finding.question else "Or add to [expect.accept]"
+    for key in finding.keys:
+        yield heading, accept_line(key)
+        heading = "and"
+
+
+def sections(exploration: ApplicationExploration, *, show_all: bool) -> list[tuple[str, list[str]]]:
+    """Return the headings below the findings, each with its sentences."""
+    not_compared = []
+    for reason, names in exploration.not_compared.items():
+        shown = names if show_all else names[:MAX_NAMES]
+        more = f", and {len(names) - len(shown)} more (--all)" if names[len(shown) :] else ""
+        not_compared.append(f"{reason}: {', '.join(shown)}{more}.")
+    gaps = exploration.gaps if show_all else _truncate(exploration.gaps, MAX_GAPS)
+    everything = [
+        ("Accepted", exploration.accepted),
+        ("Remarks", exploration.remarks),
+        ("Not tested", [*gaps, *exploration.not_tested]),
+        ("Not compared", not_compared),
+    ]
+    return [(heading, sentences) for heading, sentences in everything if sentences]
+
+
+def _other_trials(exploration: ApplicationExploration) -> Iterator[str]:
+    """Account for each trial of the plan that was not tried."""
+    reasons = sorted(exploration.not_tried.items(), key=lambda item: -len(item[1]))
+    sentences = (f"{count_text(len(names), 'trial')} {reason}." for reason, names in reasons[:MAX_REASONS])
+    yield from (sentence for sentence in sentences if sentence not in exploration.why)
+    if rest := sum(len(names) for _, names in reasons[MAX_REASONS:]):
+        yield f"{count_text(rest, 'trial')} had other reasons: see not_tried in explore.json."
+
+
+def _table(rows: Sequence[Sequence[str]]) -> list[str]:
+    cells = [[printable(cell) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    return ["  " + "   ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
+
+
+def _truncate(lines: list[str], limit: int) -> list[str]:
+    """Keep the first `limit` lines, and replace the rest by a note that counts them."""
+    if len(lines) <= limit + 1:  # The note would take as much room as the one line that it replaces.
+        return lines
+    return [*lines[:limit], f"{len(lines) - limit} more in explore.json"]
+
+
+def _wrap_indented(sentences: Iterable[str], width: int, hang: int = 4) -> list[str]:
+    return [
+        fill(
+            printable(text, MAX_COPIED_CHARS),
+            width,
+            initial_indent="  ",
+            subsequent_indent=" " * hang,
+            break_long_words=False,
+            break_on_hyphens=False,
+        )
+        for text in sentences
+    ]

@@ -1,0 +1,162 @@
+"""Explores an application in three steps, of which only the middle one touches a running program.
+
+plan    the warm-up -> a list of trials               `plan.py`
+run     instances take trials, and record them        `search.py`, `instances.py`, `resume.py`, `applications/execution/`
+judge   the recordings -> findings and a verdict      `applications/oracle/`
+"""
+
+import os
+import signal
+import threading
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.folder import VERDICT_FILE, safe_join, write_json, write_text
+from chaosctl.analysis.history.files.stored_run import read_results, read_run
+from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.applications.oracle.exploration import judge_exploration
+from chaosctl.applications.records.exploration import (
+    EXPLORATION_FILE,
+    SEARCH_FILE,
+    ApplicationExploration,
+    Finding,
+    PlannedTrial,
+    Search,
+)
+from chaosctl.applications.search.instances import Cluster, job_for
+from chaosctl.applications.search.resume import SavedSearch
+from chaosctl.applications.search.search import TRIES, Progress, Searcher
+from chaosctl.experiment.model import ExpectTable, Experiment
+from chaosctl.experiment.trial_file import trial_file
+from chaosctl.search.explore import ExploreOptions
+from chaosctl.support import masking
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import ExitCode, RunError, require_real_processes
+from chaosctl.support.text import safe_name, shell_argument
+
+
+def explore_application(
+    file: Path,
+    overrides: Sequence[str],
+    experiment: Experiment,
+    options: ExploreOptions,
+    results: Path,
+    progress: Progress,
+) -> ApplicationExploration:
+    """Explore the `experiment` of a file with these overrides, and save the result below `results`.
+
+    Raises BadInput, or RunError if the application fails without faults.
+    """
+    job = job_for(file, list(overrides), task="trials", name=experiment.name, results=str(results))
+    with ExitStack() as stack:
+        cluster = stack.enter_context(closing(Cluster(options.dask))) if options.dask else None
+        if cluster:
+            cluster.require_files(job)
+        else:
+            require_real_processes()
+        saved = stack.enter_context(closing(SavedSearch(file, experiment, options)))
+        if options.resumes and not saved.open_newest(results):
+            progress.say("No earlier search has come as far as its plan, so a new one begins.")
+        search = saved.record
+        search.expect_overrides = masking.mask([each for each in overrides if each.startswith("expect.")])
+        search.expect_overrides.append(f'expect.verdict="{experiment.expect.verdict}"')  # No instance records it.
+        search.resume_command, search.tests = _resume_command(file, overrides, options, results), {}
+        searcher = Searcher(job, experiment, options, progress, cluster, saved=saved)
+        searcher.run(stack.enter_context(noting_signals()))
+        if (folder := saved.folder) is None:
+            raise KeyboardInterrupt if search.is_interrupted else RunError("no instance has returned its recording.")
+
+        saved.save(search)
+        exploration = check_exploration(folder, search, experiment.expect)
+        for finding in exploration.findings:
+            if trial := searcher.confirmed().get(finding.faults[0]):
+                test = _test_path(finding, folder, taken=search.tests.values())
+                _write_test(test, finding, trial, file, overrides, experiment.name)
+                search.tests[trial.name] = finding.file = str(test)
+        saved.save(search)
+        save_exploration(exploration)
+    return exploration
+
+
+def check_exploration(folder: Path, search: Search, expect: ExpectTable) -> ApplicationExploration:
+    """Judge the recorded runs of a search. Raises BadInput if one is damaged."""
+    if not search.runs:
+        raise RunError(f"{folder / SEARCH_FILE}: names no run.")
+    return judge_exploration(search, [read_run(safe_join(folder, *run.path)) for run in search.runs], expect)
+
+
+def save_exploration(exploration: ApplicationExploration) -> None:
+    """Write explore.json, and the only verdict.json of a search, with the checks of its first instance."""
+    folder = Path(exploration.folder)
+    write_json(folder / EXPLORATION_FILE, exploration)
+    verdict, _metrics = read_results(folder)
+    of_search = replace(
+        verdict or VerdictDocument(verdict=Verdict.UNKNOWN),  # That instance may have been killed.
+        verdict=Verdict(exploration.verdict),
+        expected=Verdict(exploration.expected),
+        as_expected=exploration.exit_code == ExitCode.PASSED,
+        exit_code=exploration.exit_code,
+        why=exploration.why,
+        reasons=exploration.gaps,
+    )
+    write_json(folder / VERDICT_FILE, of_search)
+
+
+@contextmanager
+def noting_signals() -> Iterator[threading.Event]:
+    """Turn Ctrl-C and SIGTERM into an event. An exception could lose a report, and a second one all suspects."""
+    event = threading.Event()
+
+    def note(_number: int, _frame: object) -> None:
+        if not event.is_set():  # A second signal may come while the first holds the event's lock.
+            event.set()
+
+    numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
+    previous_handlers = {number: signal.signal(number, note) for number in numbers}
+    try:
+        yield event
+    finally:
+        for number, handler in previous_handlers.items():
+            signal.signal(number, handler)
+
+
+def _resume_command(file: Path, overrides: Sequence[str], options: ExploreOptions, results: Path) -> str:
+    """Return the command that runs the rest of this search, without its limits."""
+    words: list[object] = ["chaosctl", "explore", file, "--resume", *["--thorough"] * options.is_thorough]
+    values = [
+        *(("--only", text) for text in options.only),
+        *(("--set", override) for override in masking.mask(list(overrides))),
+        ("--occurrences", options.max_occurrences != ExploreOptions.max_occurrences and options.max_occurrences),
+        ("--workers", options.workers),
+        ("--dask", options.dask),
+        ("--results", results != Path("results") and results),
+    ]
+    for option, value in values:
+        words += [option, value] if value else []
+    return " ".join(map(shell_argument, words))
+
+
+def _test_path(finding: Finding, folder: Path, taken: Collection[str]) -> Path:
+    stem = safe_name(finding.cause.lower().replace("*", "")[:100]).strip("-")
+    paths = (safe_join(folder.parent, "explore", f"{stem}{f'-{n}' if n > 1 else ''}.toml") for n in range(1, 1000))
+    return next(path for path in paths if str(path) not in taken)
+
+
+def _write_test(
+    test: Path, finding: Finding, trial: PlannedTrial, file: Path, overrides: Sequence[str], name: str
+) -> None:
+    """Write the regression test of a finding, for the application `name` in `file`."""
+    with converting_errors(folder=test.parent):
+        test.parent.mkdir(exist_ok=True)
+    text = trial_file(
+        f"{name}-{test.stem}",
+        os.path.relpath(file.parent.resolve() / file.name, test.parent.resolve()),
+        masking.mask(list(overrides)),
+        trial.fault | {"count": TRIES},
+        description=f"Regression test for: {finding.title}",
+    )
+    write_text(test, text)

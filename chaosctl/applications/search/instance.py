@@ -1,0 +1,353 @@
+"""The process that runs one *instance*: a whole application, with its own servers, ports and data.
+
+It reads one line of JSON for each order, and writes one for each report:
+
+    search      Job                                       Try          Try         Finish
+    instance         Started, Waiting ..., Up, Up             Done ...     Done
+
+It also writes an empty line every second, its *pulse*, without which it counts as frozen.
+The end of its input interrupts it. So an instance ends with its search, even after `kill -9`.
+"""
+
+import io
+import math
+import os
+import queue
+import shutil
+import signal
+import sys
+import threading
+import time
+from collections import deque
+from collections.abc import Iterable
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, BinaryIO, Literal
+
+import msgspec
+import psutil
+import trio
+
+from chaosctl.analysis.history.event_types.runner import Died
+from chaosctl.applications.execution.driver import QueuedTrial
+from chaosctl.applications.execution.warm_up import Lessons
+from chaosctl.applications.oracle.causes import Suspect, open_suspect
+from chaosctl.applications.oracle.judge import Judgement
+from chaosctl.applications.records.trials import WarmUp
+from chaosctl.applications.search.resume import mark_as_running
+from chaosctl.applications.search.sharing import Shares, SharingWatcher, places_of
+from chaosctl.experiment.library import find_experiment
+from chaosctl.experiment.load import load
+from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.toml.parsing import read_file
+from chaosctl.experiment.trial_file import trial_file
+from chaosctl.faults import FAULTS
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.conductor import Conductor
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.planning import load_plan, plan_of
+from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.services.linux.process_tree import signal_tree, signal_when_orphaned
+from chaosctl.support import progress
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import BadInput, ChaosctlError, MissingRequirement, RunError, require_real_processes
+from chaosctl.support.registry import load as load_class
+
+MAX_LESSON_BYTES = 32_000
+"""An order must fit into a pipe, or a frozen instance would block the search."""
+
+MAX_EXTRA_EXITS = 2
+"""A program may exit a few times until its server is up. One that cannot get its port exits again and again."""
+
+PULSE_S = 1.0
+
+MAX_WARM_UP_S = 3600.0
+MIN_TRIAL_LIMIT_S = 300.0
+MAX_WAITS_PER_TRIAL = 20
+"""A trial hangs if it takes so many times the longest wait of its file. The pulse stops then."""
+
+LAST_READINGS_S = 20.0
+"""After an interruption, trials that count only with the last readings get this long for them."""
+
+END_TIMEOUT_S = 40.0
+"""An interrupted run that has not ended by then is killed. Its supervisor cleans up."""
+
+
+class Job(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """What to start. A "check" only tests that this machine has the files and programs."""
+
+    task: Literal["trials", "run", "check"]
+    files: list[str]
+    """Where the experiment file may be on this machine."""
+    digest: str
+    name: str = ""
+    """For trials: the name of the experiment."""
+    overrides: list[str] = []
+    seed: int | None = None
+    results: str = ""
+    is_temporary: bool = False
+    """Whether `results` is of no use without the process that has sent the job."""
+    is_alone: bool = False
+    """Whether no other instance will run beside it."""
+
+
+class Try(msgspec.Struct, frozen=True, tag=True):
+    """Order: run a trial."""
+
+    name: str
+    fault: dict[str, Any]
+    known_causes: set[str]
+
+
+class Learn(msgspec.Struct, frozen=True, tag=True):
+    """Order: shorten the warm-up, unless it is too late for that."""
+
+    lessons: Lessons
+
+
+class Finish(msgspec.Struct, frozen=True, tag=True):
+    """Order: take the last readings, and end."""
+
+
+class Started(msgspec.Struct, frozen=True, tag=True):
+    """Report: the run has its folder."""
+
+    folder: str
+
+
+class Waiting(msgspec.Struct, frozen=True, tag=True):
+    """Report: what it does now."""
+
+    activity: str
+
+
+class Warned(msgspec.Struct, frozen=True, tag=True):
+    """Report: what the user should know about its machine or its files."""
+
+    text: str
+
+
+class Up(msgspec.Struct, frozen=True, tag=True):
+    """Report: the scenario has passed once. With `warm_up`, the instance is ready for trials."""
+
+    exit_count: int
+    """How often its programs have ended by themselves."""
+    warm_up: WarmUp | None = None
+    lessons: Lessons | None = None
+
+    def is_like(self, other: "Up") -> bool:
+        """Return whether this instance works like another one, as far as it has come."""
+        has_same_requests = not (self.warm_up and other.warm_up) or self.warm_up.outline == other.warm_up.outline
+        return has_same_requests and self.exit_count <= other.exit_count + MAX_EXTRA_EXITS
+
+
+class Done(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """Report: the result of a trial."""
+
+    suspect: Suspect | None
+    is_serialized: bool
+    is_broken: bool = False
+    known_causes: set[str] = set()
+
+
+class Failed(msgspec.Struct, frozen=True, tag=True):
+    """Report: the run could not finish."""
+
+    error: str
+    exit_code: int = RunError.exit_code
+
+    @property
+    def first_line(self) -> str:
+        return self.error.partition("\n")[0].removesuffix(".")
+
+    def as_exception(self) -> ChaosctlError:
+        kinds: dict[int, type[ChaosctlError]] = {kind.exit_code: kind for kind in (BadInput, MissingRequirement)}
+        return kinds.get(self.exit_code, RunError)(self.error)
+
+
+Order = Learn | Try | Finish
+Report = Started | Waiting | Warned | Up | Shares | Done | Failed
+
+
+def file_digest(file: Path) -> str:
+    return sha256(read_file(file)).hexdigest()
+
+
+def main() -> None:
+    parent = os.getppid()
+    signal_when_orphaned(signal.SIGCONT)  # If it is stopped then, it would stay for ever.
+    orders = io.FileIO(sys.stdin.fileno(), closefd=False)  # A thread that holds a buffer would block the exit.
+    if not (line := orders.readline()).endswith(b"\n"):
+        return
+    job = msgspec.json.decode(line, type=Job)
+    link = _Link(os.fdopen(os.dup(sys.stdout.fileno()), "wb", buffering=0))
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # The user's code may print.
+
+    def on_sigterm(_number: int, _frame: object) -> None:
+        # A run has a handler of its own. After it, a signal must not keep the trials from being saved.
+        if not link.has_run:
+            raise KeyboardInterrupt
+
+    try:
+        signal.signal(signal.SIGTERM, on_sigterm)
+        threading.Thread(target=link.read_orders, args=(orders,), daemon=True).start()
+        with converting_errors():
+            require_real_processes()
+            signal.signal(signal.SIGCONT, link.on_sigcont)
+            threading.Thread(target=link.send_pulse, daemon=True).start()
+            if job.task == "trials":
+                with progress.warnings_to(lambda text: link.send(Warned(text))):
+                    plan = _plan(job)
+                link.prepare(plan, is_alone=job.is_alone)
+                with progress.reported_to(link.say):
+                    run_on_processes(plan, Path(job.results), link.watch, queue=link)
+            elif job.task == "run":
+                link.send(Started(str(run_slow_enough(_plan(job), Path(job.results)).folder)))
+            else:
+                _plan(job).subject.check_machine()
+    except ChaosctlError as error:
+        link.send(Failed(str(error), error.exit_code))
+    except KeyboardInterrupt:
+        pass
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        if job.is_temporary and os.getppid() != parent:
+            shutil.rmtree(job.results, ignore_errors=True)
+
+
+def _plan(job: Job) -> Plan:
+    file = next((Path(name) for name in job.files if Path(name).is_file()), None) or find_experiment(job.files[-1])
+    if file_digest(file) != job.digest:
+        raise BadInput(f"{file}: differs from the file that chaosctl was started with.")
+    if not job.name:
+        return load_plan(file, seed=job.seed, overrides=job.overrides, simulate=False)
+    text = trial_file(job.name, file.name, job.overrides, fault=None)
+    return plan_of(load(text, catalogue(), file=str(file)), file, seed=None, simulate=False)
+
+
+class _Link:
+    """The `TrialQueue` of the run, whose other end is the search."""
+
+    def __init__(self, reports: BinaryIO) -> None:
+        self.has_run = False
+        self.lessons = Lessons()
+        self._reports = reports
+        self._orders: queue.SimpleQueue[Try | Finish] = queue.SimpleQueue()
+        self._pulses_s = deque([time.monotonic()], maxlen=2)
+        self._sending = threading.Lock()
+        self._sharing: SharingWatcher | None = None
+        self._due_s = math.inf  # When its current step must be over.
+        self._owes_last_readings = False
+
+    def prepare(self, plan: Plan, *, is_alone: bool) -> None:
+        """Call it before the programs start."""
+        experiment = plan.experiment
+        waits_s = plan.recovery_timeout_s, experiment.workload.timeout, experiment.settle, experiment.expect.deadline
+        self._trial_limit_s = max(MIN_TRIAL_LIMIT_S, MAX_WAITS_PER_TRIAL * max(filter(None, waits_s)))
+        self._due_s = time.monotonic() + MAX_WARM_UP_S + self._trial_limit_s
+        # Containers have their own network, and copies of the project's files.
+        if not (is_alone or experiment.system.compose):
+            self._sharing = SharingWatcher(places_of(experiment))
+
+    def send(self, report: Report) -> None:
+        self._write_line(msgspec.json.encode(report))
+
+    def send_pulse(self) -> None:
+        """It has a thread, because a busy run is not frozen."""
+        while True:
+            self._pulses_s.append(time.monotonic())
+            if time.monotonic() < self._due_s and not _has_stopped_child():
+                self._write_line(b"")
+            time.sleep(PULSE_S)
+
+    def on_sigcont(self, _number: int, _frame: object) -> None:
+        """End after a freeze. It has held the traffic, which is a fault that no trial or sample must have."""
+        if time.monotonic() - self._pulses_s[0] > 3 * PULSE_S:  # The latest pulse may be from after the freeze.
+            signal.raise_signal(signal.SIGTERM)
+
+    def _write_line(self, line: bytes) -> None:
+        data = memoryview(line + b"\n")
+        with self._sending, suppress(BrokenPipeError):  # The search is gone, and `read_orders` ends the run.
+            while data:
+                data = data[self._reports.write(data) :]
+
+    def read_orders(self, lines: Iterable[bytes]) -> None:
+        for line in lines:
+            with suppress(msgspec.DecodeError):  # The search was killed in the middle of a line.
+                if isinstance(order := msgspec.json.decode(line, type=Order), Learn):
+                    self.lessons = order.lessons
+                else:
+                    self._orders.put(order)
+        if _has_stopped_child():
+            signal_tree(os.getpid(), signal.SIGCONT)
+        elif self._owes_last_readings:
+            self._orders.put(Finish())
+            time.sleep(LAST_READINGS_S)
+        os.kill(os.getpid(), signal.SIGTERM)
+        time.sleep(END_TIMEOUT_S)
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    async def watch(self, conductor: Conductor) -> None:
+        self._conductor, self.has_run = conductor, True
+        self._folder = conductor.members.data_directory(conductor.plan.subject.nodes[0]).parents[2]
+        mark_as_running(self._folder)
+        self.send(Started(str(self._folder)))
+        starting = None
+        while not conductor.journal.has_begun:
+            nodes = [node for node in conductor.members.names if conductor.members.is_any_awaited([node])]
+            if nodes and nodes != starting:
+                starting = nodes
+                self.say(f"waiting for {', '.join(nodes)} to start")
+            await trio.sleep(0.2)
+
+    def say(self, activity: str) -> None:
+        self.send(Waiting(activity))
+
+    def is_up(self, warm_up: WarmUp | None, lessons: Lessons | None = None) -> None:
+        self._warm_up = warm_up
+        problems = self._conductor.journal.problems
+        exit_count = sum(count for (_node, problem), count in problems.items() if problem == Died.event_name())
+        self._report_sharing(must_scan=warm_up is None)
+        self.send(Up(exit_count, warm_up, lessons if len(msgspec.json.encode(lessons)) <= MAX_LESSON_BYTES else None))
+
+    async def take(self) -> QueuedTrial | None:
+        self._due_s = math.inf
+        order = await trio.to_thread.run_sync(self._orders.get, abandon_on_cancel=True)
+        self._due_s = time.monotonic() + self._trial_limit_s
+        if isinstance(order, Finish):
+            self._report_sharing(must_scan=True)
+            return None
+        fault_class: type[FaultTable] = load_class(FAULTS[order.fault["kind"]])
+        return QueuedTrial(fault_class.model_validate(order.fault | {"name": order.name}), order.known_causes)
+
+    def done(self, queued: QueuedTrial, judgement: Judgement, *, is_broken: bool) -> None:
+        assert self._warm_up, "trials follow the warm-up"
+        suspect = open_suspect(judgement, self._warm_up, self._conductor.plan.experiment.expect.accept)
+        self._owes_last_readings = self._warm_up.needs_last_readings
+        self._conductor.journal.recorder.flush()  # From now on, the trial survives a kill.
+        self._report_sharing(must_scan=is_broken)
+        self.send(
+            Done(
+                suspect=suspect,
+                is_serialized=judgement.trial.is_serialized,
+                is_broken=is_broken,
+                known_causes=queued.known_causes,
+            )
+        )
+
+    def _report_sharing(self, *, must_scan: bool) -> None:
+        if self._sharing and (shares := self._sharing.look(self._folder, must_scan=must_scan)):
+            self.send(shares)
+            if shares.why_not_twice:  # It will have no more company.
+                self._sharing = None
+
+
+def _has_stopped_child() -> bool:
+    """Return whether the supervisor or a scenario is frozen. No fault pauses those."""
+    with suppress(ChildProcessError, psutil.Error):
+        if sys.platform == "linux":  # psutil would read all processes of the machine for each pulse.
+            return os.waitid(os.P_ALL, 0, os.WSTOPPED | os.WNOHANG | os.WNOWAIT) is not None
+        return any(child.status() == psutil.STATUS_STOPPED for child in psutil.Process().children())
+    return False

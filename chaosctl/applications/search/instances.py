@@ -1,0 +1,370 @@
+"""Starts the process of an instance (`instance.py`) on this machine, or as a job on a Dask cluster.
+
+Either way, its reports go to a listener, and the last is always `Ended`. On a cluster, the job passes the same lines on
+through two queues of the scheduler, and at the end the folder of the run. Each side gives up if the other is silent.
+"""
+
+import asyncio
+import io
+import os
+import queue
+import shutil
+import subprocess
+import tarfile
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import CancelledError
+from contextlib import closing, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Protocol
+from uuid import uuid4
+
+import msgspec
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.folder import LATEST_LINK, create_run_folder
+from chaosctl.applications.search.instance import PULSE_S, Failed, Job, Order, Report, Started, Waiting, file_digest
+from chaosctl.runner.runtimes.supervisor import EXIT_TIMEOUT_S
+from chaosctl.search.pool.dask import WORKER_TIMEOUT_S, connect
+from chaosctl.services.linux.process_tree import kill_and_clear
+from chaosctl.services.linux.programs import python_command
+from chaosctl.support import masking
+from chaosctl.support.errors import BadInput, RunError
+
+POLL_S = 0.05
+PENDING_POLL_S = 0.5
+"""For a job that has no worker yet. There may be hundreds."""
+
+MAX_MISSED_PULSES = 10
+MAX_PULSES_TO_START = 60
+"""Before its first pulse, an instance imports its modules."""
+
+HEARTBEAT_S = 2.0
+MAX_SILENCE_S = 20.0
+
+MAX_ATTEMPTS = 3
+"""How often a run on a cluster is started, if its workers are lost."""
+
+_HEARTBEAT, _STOP = "", "stop"
+
+
+class Ended(msgspec.Struct, frozen=True, tag=True):
+    """The last report."""
+
+    failure: Failed | None = None
+    is_killed: bool = False
+    """Whether the failure says nothing about the application. A cluster returns no recording then."""
+    folder: str = ""
+    archive: bytes = b""
+    """From a cluster: the content of that folder."""
+
+
+Listener = Callable[[Report | Ended], None]
+"""Is called from another thread. The first report is `Waiting`, as soon as the instance has a machine."""
+
+
+class Instance(Protocol):
+    """A running instance."""
+
+    def send(self, order: Order) -> None: ...
+
+    def interrupt(self) -> None:
+        """Make it end now, with what it has recorded."""
+
+
+def job_for(file: Path, overrides: list[str], **fields: Any) -> Job:
+    """Return a job whose file another machine may have at the same path, or below its current folder."""
+    return Job(
+        files=[str(file.absolute()), os.path.relpath(file)], digest=file_digest(file), overrides=overrides, **fields
+    )
+
+
+class LocalInstance:
+    """A process on this machine. It is killed if it freezes."""
+
+    def __init__(self, job: Job, listener: Listener) -> None:
+        command = python_command("chaosctl.applications.search.instance")
+        # In a session of its own, because a terminal's Ctrl-C is for the search.
+        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+        self._pulses_left = MAX_PULSES_TO_START
+        self._is_frozen = False
+        self._has_ended = threading.Event()
+        self._watchdog = threading.Thread(target=self._kill_if_frozen, daemon=True)
+        self._watchdog.start()
+        self.send(job)
+        listener(Waiting("starting"))
+        threading.Thread(target=self._listen, args=(listener,), daemon=True).start()
+
+    def send(self, order: Order | Job) -> None:
+        assert self._process.stdin, "it is a pipe"
+        with suppress(OSError, ValueError):  # It has ended, and `_listen` says so.
+            self._process.stdin.write(msgspec.json.encode(order) + b"\n")
+            self._process.stdin.flush()
+
+    def interrupt(self) -> None:
+        self._pulses_left = min(self._pulses_left, MAX_MISSED_PULSES)
+        assert self._process.stdin, "it is a pipe"
+        with suppress(OSError):
+            self._process.stdin.close()
+
+    def _kill_if_frozen(self) -> None:
+        # It counts turns and reads no clock, because the search itself may have been stopped, as by Ctrl-Z.
+        while not (self._is_frozen or self._has_ended.wait(PULSE_S)):
+            self._pulses_left -= 1
+            if self._pulses_left <= 0 and self._process.poll() is None:
+                self._is_frozen = True
+                kill_and_clear(self._process.pid, EXIT_TIMEOUT_S)
+
+    def _listen(self, listener: Listener) -> None:
+        assert self._process.stdout, "it is a pipe"
+        failure, folder = None, ""
+        with self._process.stdout as lines:
+            for line in lines:
+                self._pulses_left = MAX_MISSED_PULSES
+                if line == b"\n":
+                    continue
+                try:
+                    report = msgspec.json.decode(line, type=Report)
+                except msgspec.DecodeError as error:  # The search must not wait for a report that it cannot read.
+                    report = Failed(f"a report of the process that ran the application cannot be read: {error}")
+                    self.interrupt()
+                folder = report.folder if isinstance(report, Started) else folder
+                failure = failure or (report if isinstance(report, Failed) else None)
+                listener(report)
+        if status := self._process.wait():
+            how = "was frozen" if self._is_frozen else f"ended with status {status}"
+            failure = Failed(f"the process that ran the application {how}.")
+        self._has_ended.set()
+        self._watchdog.join()
+        self.interrupt()
+        listener(Ended(failure, bool(status), folder))
+
+
+class Cluster:
+    """A Dask cluster. Raises BadInput if it cannot be used."""
+
+    def __init__(self, address: str) -> None:
+        self.client = connect(address)
+        self._address = address
+        self._instances: list[_RemoteInstance] = []
+        self._had_workers_s = time.monotonic()
+
+    def close(self) -> None:
+        """Interrupt the jobs that are left. One that misses this ends when it notices the silence."""
+        for instance in self._instances:
+            instance.interrupt()
+        deadline_s = time.monotonic() + MAX_SILENCE_S
+        for instance in self._instances:
+            instance.thread.join(deadline_s - time.monotonic())
+        self.client.close()
+
+    def thread_count(self) -> int:
+        return int(sum(self.client.nthreads().values()))
+
+    def is_deserted(self) -> bool:
+        """Return whether it has had no worker for so long that none will come."""
+        if self.thread_count():
+            self._had_workers_s = time.monotonic()
+        return time.monotonic() - self._had_workers_s > WORKER_TIMEOUT_S
+
+    def require_files(self, job: Job) -> None:
+        """Raise BadInput if a worker lacks the files, the programs or the secrets of a job."""
+        for worker, result in self.client.run(_check_on_worker, _without_secrets(job), on_error="return").items():
+            if isinstance(result, str) and result:  # An exception means that the worker is lost.
+                raise BadInput(f"--dask {self._address}: the worker {worker} cannot run it: {result}")
+
+    def start(self, job: Job, listener: Listener) -> Instance:
+        self._instances.append(_RemoteInstance(self, _without_secrets(job), listener))
+        return self._instances[-1]
+
+    def run(self, job: Job, results: Path, name: str) -> Callable[[], Path]:
+        """Start a whole run. Return a function that waits for it, and returns its folder here or raises its error."""
+        reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
+        self.start(job, reports.put)
+
+        def wait() -> Path:
+            ended, attempts = _wait_for_end(reports), 1
+            while ended.is_killed and attempts < MAX_ATTEMPTS:
+                self.start(job, reports.put)
+                ended, attempts = _wait_for_end(reports), attempts + 1
+            ended = unpack(ended, results, name)
+            if ended.failure or not ended.folder:
+                raise ended.failure.as_exception() if ended.failure else RunError("a worker has returned no run.")
+            return Path(ended.folder)
+
+        return wait
+
+
+def unpack(ended: Ended, results: Path, name: str) -> Ended:
+    """Make a run of the experiment `name` from an archive, and return the report as if it came from this machine.
+
+    Raises RunError if the archive is damaged.
+    """
+    if not ended.archive:
+        return ended
+    try:
+        with tarfile.open(fileobj=io.BytesIO(ended.archive)) as tar:
+            seed = int(Path(ended.folder).name.partition("Z-")[2].partition("-")[0])
+            folder = create_run_folder(results, name, seed, time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
+            _extract(tar, folder)
+    except (tarfile.TarError, EOFError, ValueError, OSError) as error:
+        raise RunError(f"a worker has returned a damaged run: {error}") from error
+    failure = ended.failure and replace(ended.failure, error=ended.failure.error.replace(ended.folder, str(folder)))
+    return Ended(failure, ended.is_killed, str(folder))
+
+
+def _extract(tar: tarfile.TarFile, folder: Path) -> None:
+    """Write only folders and plain files, and none outside. Debian 12's Python lacks the filters of `extractall`."""
+    for member in tar:
+        path = (folder / member.name).resolve()
+        if not path.is_relative_to(folder.resolve()):
+            raise ValueError(f"{member.name} is outside its folder")
+        if member.isdir():
+            path.mkdir(parents=True, exist_ok=True)
+        elif member.isfile() and (content := tar.extractfile(member)):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.touch(member.mode & 0o755 | 0o600)
+            with path.open("wb") as file:
+                shutil.copyfileobj(content, file)
+
+
+class _RemoteInstance:
+    def __init__(self, cluster: Cluster, job: Job, listener: Listener) -> None:
+        self._cluster = cluster
+        self._orders: queue.SimpleQueue[str] = queue.SimpleQueue()
+        self.thread = threading.Thread(target=self._run, args=(job, listener), daemon=True)
+        self.thread.start()
+
+    def send(self, order: Order) -> None:
+        self._orders.put(msgspec.json.encode(order).decode())
+
+    def interrupt(self) -> None:
+        self._orders.put(_STOP)
+
+    def _run(self, job: Job, listener: Listener) -> None:
+        client, name = self._cluster.client, f"chaosctl-{uuid4().hex}"
+        ended = Ended(Failed("the cluster has lost a job."), is_killed=True)
+        try:
+            with closing(_Channel(client, f"{name}-orders", f"{name}-reports")) as channel:
+                channel.put(msgspec.json.encode(job).decode())
+                ended = self._pass_lines(channel, client.submit(_run_on_worker, name, pure=False), listener)
+        except (OSError, RuntimeError, CancelledError) as error:
+            ended = Ended(Failed(f"the cluster has lost a job: {str(error) or type(error).__name__}"), is_killed=True)
+        finally:  # Whatever Dask raises, the search must not wait for ever.
+            listener(ended)
+
+    def _pass_lines(self, channel: "_Channel", future: Any, listener: Listener) -> Ended:
+        """Return the last report, or raise an error that says why none will come. Dropping `future` cancels it."""
+        while True:
+            was_done = future.done()
+            for line in channel.get():
+                if isinstance(report := msgspec.json.decode(line, type=Report | Ended), Ended):
+                    return report
+                listener(report)
+            if was_done or channel.is_silent:
+                raise ConnectionError((was_done and future.exception()) or "its worker is gone")
+            if channel.heard_s is None and self._cluster.is_deserted():
+                raise ConnectionError("no worker is left")
+            with suppress(queue.Empty):
+                channel.put(self._orders.get(timeout=POLL_S if channel.heard_s else PENDING_POLL_S))
+                if channel.heard_s is None:  # Only an interruption comes before the job has found a worker.
+                    return Ended()
+
+
+class _Channel:
+    """Two queues of the scheduler, with heartbeats from the first line that arrives."""
+
+    def __init__(self, client: Any, outgoing: str, incoming: str) -> None:
+        from distributed import Queue  # noqa: PLC0415 - an optional dependency.
+
+        self._outgoing, self._incoming = Queue(outgoing, client), Queue(incoming, client)
+        self._sent_s = 0.0
+        self.heard_s: float | None = None
+
+    @property
+    def is_silent(self) -> bool:
+        return self.heard_s is not None and time.monotonic() - self.heard_s > MAX_SILENCE_S
+
+    def put(self, line: str) -> None:
+        self._outgoing.put(line)
+        self._sent_s = time.monotonic()
+
+    def get(self) -> list[str]:
+        if self.heard_s is not None and time.monotonic() - self._sent_s > HEARTBEAT_S:
+            self.put(_HEARTBEAT)
+        if lines := self._incoming.get(batch=True):
+            self.heard_s = time.monotonic()
+        return [line for line in lines if line != _HEARTBEAT]
+
+    def close(self) -> None:
+        self._outgoing.close()
+        self._incoming.close()
+
+
+def _without_secrets(job: Job) -> Job:
+    return replace(job, overrides=masking.mask(job.overrides))
+
+
+def _wait_for_end(reports: queue.SimpleQueue[Report | Ended]) -> Ended:
+    while not isinstance(report := reports.get(), Ended):
+        pass
+    return report
+
+
+# On a worker of the cluster.
+
+
+async def _check_on_worker(job: Job) -> str:
+    reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
+    LocalInstance(replace(job, task="check"), reports.put)
+    ended = await asyncio.to_thread(_wait_for_end, reports)  # This is the worker's event loop.
+    return ended.failure.error if ended.failure else ""
+
+
+def _run_on_worker(name: str) -> None:
+    from distributed import get_client  # noqa: PLC0415 - an optional dependency.
+
+    with closing(_Channel(get_client(), f"{name}-reports", f"{name}-orders")) as channel:
+        # Dask repeats the job of a lost worker. The first line is gone then, and the search starts a new job instead.
+        lines = channel.get()
+        if len(lines) != 1 or not lines[0].startswith('{"type":"Job"'):
+            return
+        with TemporaryDirectory(prefix="chaosctl-") as results:
+            os.chmod(results, 0o711)  # noqa: S103 - servers may run as other users.
+            job = replace(msgspec.json.decode(lines[0], type=Job), results=results, is_temporary=True)
+            ended = _relay(job, channel)
+            folder = ended.folder or next((str(link.resolve()) for link in Path(results).glob(f"*/{LATEST_LINK}")), "")
+            archive = io.BytesIO()
+            if folder and not ended.is_killed:
+                with tarfile.open(fileobj=archive, mode="w:gz", compresslevel=1) as tar:
+                    tar.add(folder, arcname=".", filter=lambda member: _after_heartbeat(channel, member))
+        data = archive.getvalue()
+        channel.put(msgspec.json.encode(replace(ended, folder=folder if data else "", archive=data)).decode())
+
+
+def _relay(job: Job, channel: _Channel) -> Ended:
+    """Run an instance for the other side of the channel. It has ended when this returns or raises."""
+    reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
+    instance, report = LocalInstance(job, reports.put), None
+    try:
+        while True:
+            for line in channel.get() + [_STOP] * channel.is_silent:
+                if line == _STOP:
+                    instance.interrupt()
+                else:
+                    instance.send(msgspec.json.decode(line, type=Order))
+            with suppress(queue.Empty):
+                if isinstance(report := reports.get(timeout=POLL_S), Ended):
+                    return report
+                channel.put(msgspec.json.encode(report).decode())
+    finally:
+        if not isinstance(report, Ended):
+            instance.interrupt()
+            _wait_for_end(reports)
+
+
+def _after_heartbeat(channel: _Channel, member: tarfile.TarInfo) -> tarfile.TarInfo:
+    channel.get()
+    return member

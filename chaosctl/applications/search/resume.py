@@ -1,0 +1,224 @@
+"""Saves a search after each trial, and reads it back for `--resume`.
+
+search.json names the trials that are done, and their results follow from the recordings. They count only for the same
+application. So origin.json has what the plan was made from, and a resumed search compares that with its own.
+It does not compare the plans: two warm-ups differ in their times, and in the order of work in the background.
+"""
+
+import os
+import re
+import shutil
+import sys
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from hashlib import blake2b
+from itertools import chain, islice
+from pathlib import Path
+
+import msgspec
+
+from chaosctl.analysis.history.files.folder import (
+    EXPERIMENT_FILE,
+    LATEST_LINK,
+    read_json,
+    safe_join,
+    validate_json,
+    write_json,
+)
+from chaosctl.analysis.history.files.run_lookup import runs_of
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.applications.oracle.exploration import counted_trials
+from chaosctl.applications.oracle.judge import Judgement, judge_trials
+from chaosctl.applications.records.exploration import SEARCH_FILE, Search, SearchRun, read_search
+from chaosctl.applications.records.trials import KnownRequest, WarmUp
+from chaosctl.applications.search.sharing import files_in
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.dump import as_written
+from chaosctl.search.explore import ExploreOptions
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import printable, safe_name
+
+ORIGIN_FILE = "origin.json"
+
+FREE_KEYS = ("description", "expect.accept", "expect.ignore", "expect.verdict")
+"""These may change, as they may for `chaosctl check`."""
+
+SOURCE_FILE = re.compile(r"\.(py|[cm]?js|ts|rb|php|go|rs|java|kt|jar|cs|exs?|sh|sql|hurl)$")
+"""Other files in a project change all the time, such as logs and notes."""
+
+MAX_SOURCES = 5000
+MAX_SOURCE_BYTES = 1 << 20
+
+MAX_NAMED_CHANGES = 5
+
+LEFTOVER_TIMEOUT_S = 70.0
+"""The instances of a killed search end by themselves within this time."""
+
+
+class Origin(msgspec.Struct, kw_only=True):
+    """The content of origin.json."""
+
+    settings: dict[str, str]
+    sources: dict[str, str]
+    """Both have digests: of each key and option, and of each file with code."""
+    warm_up: WarmUp
+
+
+class SavedSearch:
+    """A search and its folder, which is that of its first run. No other command can resume it until `close`."""
+
+    def __init__(self, file: Path, experiment: Experiment, options: ExploreOptions) -> None:
+        self.record = Search(experiment=experiment.name)
+        self.folder: Path | None = None
+        self._file, self._experiment = file, experiment
+        chosen = {"--only": sorted(options.only), "--thorough": options.is_thorough}
+        self._settings = dict(_digests(as_written(experiment) | chosen | {"--occurrences": options.max_occurrences}))
+        self._earlier_warm_up: WarmUp | None = None
+        self._unsaved_origin: Origin | None = None
+        self._locks = ExitStack()
+
+    def close(self) -> None:
+        """Remove the runs that the saved search does not name."""
+        with self._locks:
+            if self.folder and (search := read_search(self.folder)):
+                inside = safe_join(self.folder, self.folder.parent.name)
+                (inside / LATEST_LINK).unlink(missing_ok=True)
+                for path in set(inside.glob("*Z-*")) - {self.folder.joinpath(*run.path) for run in search.runs}:
+                    shutil.rmtree(path, ignore_errors=True)
+
+    def claim(self, folder: Path) -> None:
+        if not _lock(folder, self._locks):
+            raise BadInput(f"--resume: the search in {folder} is still running.")
+        self.folder = folder
+
+    def open_newest(self, results: Path) -> bool:
+        """Load the newest search, if it has a plan. Raises BadInput if it is running or the files have changed."""
+        runs = runs_of(safe_join(results, safe_name(self._experiment.name)))
+        folder = next((run for run in reversed(runs) if (run / SEARCH_FILE).exists()), None)
+        if folder is None or (content := read_json(safe_join(folder, ORIGIN_FILE))) is None:
+            return False
+        origin = validate_json(folder / ORIGIN_FILE, content, Origin)
+        self.claim(folder)
+        _wait_for_instances(folder)
+        names = sorted({key for key, _ in origin.settings.items() ^ self._settings.items()})
+        names += [name for name, digest in origin.sources.items() if _file_digest(self._file.parent / name) != digest]
+        self._refuse([f"{name} differs" for name in names])
+        self.record, self._earlier_warm_up = read_search(folder) or self.record, origin.warm_up
+        return True
+
+    def note_warm_up(self, warm_up: WarmUp) -> None:
+        """Take the warm-up for the plan. Raises BadInput if a resumed search saw another application."""
+        if self._earlier_warm_up:
+            self._refuse(list(changes_between(self._earlier_warm_up, warm_up)))
+        else:
+            self._unsaved_origin = Origin(settings=self._settings, sources=self._sources(), warm_up=warm_up)
+
+    def save(self, search: Search) -> None:
+        if self.folder:
+            search.file = os.path.relpath(self._file.parent.resolve() / self._file.name, self.folder.resolve())
+            write_json(self.folder / SEARCH_FILE, search)
+            if self._unsaved_origin:
+                write_json(self.folder / ORIGIN_FILE, self._unsaved_origin)
+                self._unsaved_origin = None
+
+    def read_trials(self, entry: SearchRun) -> tuple[WarmUp, dict[str, Judgement]]:
+        """Return the warm-up of a run, and the last record of each trial that counts. A damaged run has none."""
+        assert self.folder, "it has a run"
+        try:
+            run = read_run(safe_join(self.folder, *entry.path))
+        except BadInput:
+            if not entry.path:  # No report can do without the first run.
+                raise
+            return WarmUp(), {}
+        judge, recorded = judge_trials(run.recording, self._experiment.expect.ignore)
+        return judge.warm_up, {each.trial.name: each for each in counted_trials(entry, run, judge.warm_up, recorded)}
+
+    def _sources(self) -> dict[str, str]:
+        base, experiment = self._file.parent.resolve(), self._experiment
+        names = [experiment.workload.folder, *(service.folder for service in experiment.system.services.values())]
+        files = chain.from_iterable(map(files_in, sorted({(base / (name or "")).resolve() for name in names})))
+        sources = (file for file in files if SOURCE_FILE.search(file) and file.isprintable())
+        return {os.path.relpath(file, base): _file_digest(Path(file)) for file in islice(sources, MAX_SOURCES)}
+
+    def _refuse(self, changes: Sequence[str]) -> None:
+        if changes:
+            lines = [f"  {printable(change)}." for change in changes[:MAX_NAMED_CHANGES]]
+            heading = f"--resume: the plan has changed since the search in {self.folder}."
+            raise BadInput("\n".join([heading, *lines, "Undo that, or start a new search without --resume."]))
+
+
+def changes_between(old: WarmUp, new: WarmUp) -> Iterator[str]:
+    """Yield the differences that two warm-ups of the same application do not have."""
+    yield from _differences("The scenario", old.outline, new.outline)
+    names = {request.name for request in new.requests}
+    for before in old.requests:
+        now = new.request(before.name)
+        if before.name in names and not any(each.is_async or each.has_outcomes for each in (before, now)):
+            yield from _differences(before.name, _lasting_steps(old, before), _lasting_steps(new, now))
+
+
+def mark_as_running(run: Path) -> None:
+    """Let a resumed search wait for this process, which writes the run."""
+    _lock(run / EXPERIMENT_FILE, ExitStack())  # The end of the process releases it.
+
+
+def _differences(subject: str, old: list[str], new: list[str]) -> Iterator[str]:
+    yield from (f"{subject} no longer has {each}" for each in old if each not in new)
+    yield from (f"{subject} now has {each}" for each in new if each not in old)
+
+
+def _lasting_steps(warm_up: WarmUp, request: KnownRequest) -> list[str]:
+    """Return its commits of SQL and its calls to stubs. What it does to a cache depends on the time."""
+    commits = [each for each in request.messages if each.commits and not each.is_answer and each.nth == 1]
+    return [str(each) for each in commits if each.is_sql or warm_up.role_of(each.dest) == "stub"]
+
+
+def _digests(table: Mapping[str, object], prefix: str = "") -> Iterator[tuple[str, str]]:
+    for key, value in table.items():
+        if prefix + key in FREE_KEYS:
+            continue
+        if isinstance(value, dict):
+            yield from _digests(value, f"{prefix}{key}.")
+        else:
+            yield prefix + key, _digest(repr(value).encode())
+
+
+def _file_digest(path: Path) -> str:
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                return _digest(b"%d %b" % (path.stat().st_size, file.read(MAX_SOURCE_BYTES)))
+    return ""
+
+
+def _digest(data: bytes) -> str:
+    return blake2b(data, digest_size=8).hexdigest()
+
+
+def _wait_for_instances(folder: Path) -> None:
+    deadline_s = time.monotonic() + LEFTOVER_TIMEOUT_S
+    for run in [folder, *runs_of(safe_join(folder, folder.parent.name))]:
+        while _is_locked(safe_join(run, EXPERIMENT_FILE)):
+            if time.monotonic() > deadline_s:
+                raise BadInput(f"--resume: an instance of the application still writes to {run}.")
+            time.sleep(0.1)
+
+
+def _is_locked(path: Path) -> bool:
+    with ExitStack() as stack:
+        return not _lock(path, stack)
+
+
+def _lock(path: Path, stack: ExitStack) -> bool:
+    """Lock a file or folder until `stack` is closed. Return False if another process has it."""
+    if sys.platform != "win32":
+        import fcntl  # noqa: PLC0415 - Windows lacks it, and may search on a cluster.
+
+        try:
+            descriptor = os.open(path, os.O_RDONLY)
+            stack.callback(os.close, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:  # Some file systems have no locks.
+            return not isinstance(error, BlockingIOError)
+    return True

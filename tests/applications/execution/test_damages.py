@@ -1,0 +1,106 @@
+"""No damage to what a trial has left passes in silence. `pytest -s` prints how the damages ended.
+
+The store of a correct shop is damaged after the request of a real trial. chaosctl reads and judges it, and the damage
+is undone for the next. Only a cell that truly varies may pass, and only if "Not compared" lists it.
+"""
+
+import os
+import random
+import sys
+from collections import defaultdict
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+import trio
+
+from chaosctl import api
+from chaosctl.applications.execution.injection import Injection
+from chaosctl.applications.oracle.accounting import Account
+from chaosctl.services.servers.system import load_system
+from tests.applications.execution import shop_of_all_types as shop
+from tests.applications.execution.damages import Keys, Tables
+from tests.applications.execution.test_scenarios import require
+from tests.conftest import IS_FULL
+from tests.runner.application.test_application import with_program
+
+pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.scaled, pytest.mark.timeout(900)]
+
+SAMPLE_SIZE = 350 if IS_FULL else 25
+"""Per store. Some change nothing, and do not count. After a change to the rules, try all with 1200."""
+CONTROL_EVERY = 20
+
+
+def write_experiment(kind, tunnel):
+    (port,) = load_system(kind).ports
+    text = f"""name = "shop"
+settle = "1s"
+workload.scenario = ["curl", "-sfX", "POST", "{{url}}/open/{{id}}", "{{url}}/buy/{{id}}"]
+[system]
+environment = {{ KIND = "{kind}", ADDRESS = "{{db:{port}}}", TUNNEL = "{tunnel}" }}
+[system.services]
+db = {{ kind = "{kind}" }}
+migrate = {{ start = [PROGRAM, "migrate"], once = true }}
+api = {{ start = [PROGRAM, "api", "{{port:80}}"], ready = "http://{{listen:80}}/" }}
+"""
+    trial = f"""name = "damages"
+application = "shop.toml"
+[[faults]]
+request = "POST /buy/*"
+kind = "reset"
+when = {{ from = "api", to = "db", message = "{"EXISTS hold:*" if kind == "redis" else "INSERT orders"}" }}
+"""
+    Path("shop.toml").write_text(with_program(shop.__file__, text))
+    Path("damages.toml").write_text(trial)
+
+
+def ending_of(damage, injection):
+    if symptom := trio.from_thread.run(injection.read):
+        assert symptom.is_question or not symptom.doubt, symptom
+        return "question" if symptom.is_question else "failure"
+    account = Account([])
+    account.add(injection._sampler.judge, ["POST /open/*", "POST /buy/*"], [injection.trial])
+    if any(damage.varying in names for names in account.not_compared().values()):
+        return "listed"
+    return "silent"
+
+
+def try_damages(kind, tunnel, injection, endings):
+    with closing(shop.connect(kind, f"{tunnel}:1")) as db:
+        store = (Keys if kind == "redis" else Tables)(db, kind, injection.trial.key)
+        damages = list(store.damages())
+        random.Random(1).shuffle(damages)
+        tried = {(place, store.content(place)) for place in {damage.place for damage in damages}}
+        for number, damage in enumerate(damages[:SAMPLE_SIZE]):
+            if number % CONTROL_EVERY == 0:
+                assert trio.from_thread.run(injection.read) is None, "the store passes without a damage"
+            trio.from_thread.run_sync(injection._client.forget_messages)  # Ours would slow each reading down.
+            store.run(damage.commands)
+            if (state := (damage.place, store.content(damage.place))) not in tried:
+                tried.add(state)
+                endings[ending_of(damage, injection)].append(str(damage.commands).replace(injection.trial.key, "OWN"))
+            store.repair(damage.place)
+
+
+@pytest.mark.parametrize("kind", ["postgresql", "redis", pytest.param("mariadb", marks=pytest.mark.conformance)])
+def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kind, monkeypatch):
+    require(kind)
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)  # Its `python3` has the drivers.
+    endings, send = defaultdict(list), Injection.run
+
+    async def send_and_damage(injection, *arguments):
+        await send(injection, *arguments)
+        assert not injection.trial.missed
+        await trio.to_thread.run_sync(try_damages, kind, tunnel, injection, endings)  # This thread runs the proxy.
+
+    monkeypatch.setattr(Injection, "run", send_and_damage)
+    with TemporaryDirectory() as tunnel:  # The path of a socket must be short.
+        write_experiment(kind, tunnel)
+        result = api.run("damages.toml")
+    total = sum(map(len, endings.values()))
+    shares = (f"{len(each)} {name} ({len(each) / total:.1%})" for name, each in sorted(endings.items()))
+    print(f"{kind}: {total} damages: {', '.join(shares)}", *sorted(endings.get("silent", [])), sep="\n")
+    assert len(endings["silent"]) == 0
+    assert total >= (200 if IS_FULL else 12)
+    assert result.verdict == "pass", result

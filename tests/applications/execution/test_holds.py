@@ -1,0 +1,122 @@
+"""A trial of the default plan finds each bug of the examples for TCC, locks and cursors, and passes its twin."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.plan.trials import default_plan
+from chaosctl.experiment.values import toml_text
+from chaosctl.support.errors import ExitCode
+from tests.applications.execution.test_explore_application import run_chaosctl
+from tests.applications.execution.test_scenarios import require
+
+pytestmark = [pytest.mark.conformance, pytest.mark.processes]
+
+EXAMPLES = Path(__file__).parents[3] / "examples"
+
+
+def hold(request, source, dest, label, **keys):
+    return {"request": request, "kind": "delay", "when": {"from": source, "to": dest, "message": label}, **keys}
+
+
+LATE_TRY = hold("POST /orders", "orders", "wallet", "POST /try", until="compensation")
+LATE_CONFIRM = hold("POST /orders", "orders", "wallet", "POST /confirm", until="timeout")
+LATE_WRITE = hold("POST /deposit", "api", "db", "UPDATE accounts", until="lock-expiry", race="twice")
+LATE_COMMIT = hold("POST /events/*", "api", "db", "COMMIT (INSERT events)", until="poll", race="two-users")
+
+DAMAGE = {"empty-rollback": ".available", "hanging-try": 'stays "tried"', "double-confirm": "wallet.frozen"}
+
+
+def copy_example(name):
+    require("postgresql", "redis")
+    shutil.copytree(EXAMPLES / name, ".", dirs_exist_ok=True, ignore=shutil.ignore_patterns("results"))
+
+
+def run_trial(application, fault, exit_code, *settings):
+    """Run one trial, which the default plan must have, and return the output on one line."""
+    lines = [f'name = "{application}"', f'application = "{application}.toml"', f"set = {toml_text(list(settings))}"]
+    lines += ["[[faults]]", *(f"{key} = {toml_text(value)}" for key, value in fault.items())]
+    Path("trial.toml").write_text("\n".join(lines))
+    process = run_chaosctl("run", "trial.toml")
+    assert process.returncode == exit_code, process.stdout + process.stderr
+
+    judge, _ = judge_trials(read_run(Path("results", application, "latest").resolve()).recording, [])
+    planned = [trial.fault for trial in default_plan(judge.warm_up, judge.warm_up.requests)]
+    for each in planned:
+        each.get("when", {}).pop("with_id", None)
+    assert fault in planned
+    return " ".join(process.stdout.split())
+
+
+@pytest.mark.parametrize("bug", DAMAGE)
+def test_a_mistake_of_tcc_is_found(bug):
+    copy_example("tcc")
+    fault = LATE_CONFIRM if bug == "double-confirm" else LATE_TRY
+    assert DAMAGE[bug] in run_trial(bug, fault, ExitCode.REGRESSED)
+
+
+@pytest.mark.parametrize("fault", [LATE_TRY, LATE_CONFIRM], ids=["try", "confirm"])
+def test_the_fix_of_tcc_passes_a_late_call(fault):
+    copy_example("tcc")
+    run_trial("fixed", fault, ExitCode.PASSED)
+
+
+TRY = 'call_participants("try", order, customer)'
+OTHER_WAYS = {
+    "only recovery cancels": ('return finish(order, "cancelling")', "return 503"),
+    "recovery comes before the timeout": ("timeout=2", "timeout=9"),
+    "a retry comes first": (TRY, f"try: {TRY}\n        except OSError: {TRY}"),
+    "a single thread": ("ThreadingHTTPServer", "HTTPServer"),
+}
+
+
+@pytest.mark.parametrize(("old", "new"), OTHER_WAYS.values(), ids=OTHER_WAYS)
+def test_a_try_comes_after_its_cancel_however_the_services_are_written(old, new):
+    copy_example("tcc")
+    source = Path("tcc.py").read_text().replace("'3 seconds'", "'6 seconds'")
+    assert old in source
+    Path("tcc.py").write_text(source.replace(old, new))
+    assert DAMAGE["hanging-try"] in run_trial("hanging-try", LATE_TRY, ExitCode.REGRESSED)
+
+
+def test_a_write_after_its_lock_has_expired_is_found_and_a_fencing_token_passes():
+    copy_example("lock")
+    assert "outlasted its lock: accounts.balance" in run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED)
+    run_trial("fixed", LATE_WRITE | {"when": LATE_WRITE["when"] | {"nth": 2}}, ExitCode.PASSED)
+
+
+def test_a_fencing_token_that_another_program_keeps_passes():
+    copy_example("lock")
+    shutil.copy(Path(__file__).with_name("planted_storage.py"), ".")
+    program = '{ start = ["python3", "planted_storage.py", "{port:8080}"%s], ready = "http://{listen:8080}/"%s }'
+    api, storage = program % (', "http://{storage:8080}"', ", entry = true"), program % ("", "")
+    fault = LATE_WRITE | hold("POST /deposit", "api", "storage", "POST /write")
+    settings = f"system.services.api={api}", f"system.services.storage={storage}"
+    assert "accounts.balance" in run_trial("expired-lock", fault, ExitCode.REGRESSED, *settings)
+    run_trial("fixed", fault, ExitCode.PASSED, *settings)
+
+
+def plant_lock(kind):
+    copy_example("lock")
+    shutil.copy(Path(__file__).with_name("planted_locks.py"), "bank.py")
+    return f"system.environment.LOCK={kind}"
+
+
+@pytest.mark.parametrize("kind", ["setnx", "extended", "row"])
+def test_each_kind_of_lock_is_outlasted(kind):
+    setting = plant_lock(kind)
+    assert "outlasted its lock: accounts.balance" in run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED, setting)
+    run_trial("fixed", LATE_WRITE, ExitCode.PASSED, setting)
+
+
+def test_a_lock_that_lasts_too_long_is_named_with_its_length():
+    assert "lock lasts 600 s" in run_trial("expired-lock", LATE_WRITE, ExitCode.UNKNOWN, plant_lock("endless"))
+
+
+def test_a_cursor_is_seen_to_skip_a_row_and_marked_rows_pass():
+    copy_example("cursor")
+    assert "notifications gained" in run_trial("skipped-row", LATE_COMMIT, ExitCode.REGRESSED)
+    run_trial("fixed", LATE_COMMIT, ExitCode.PASSED)

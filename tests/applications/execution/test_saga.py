@@ -1,0 +1,65 @@
+"""The saga in examples/ fails where it forgets a compensation, and passes where it is undone."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.support.errors import ExitCode
+from tests.applications.execution.test_explore_application import run_chaosctl
+from tests.applications.execution.test_scenarios import require
+from tests.runner.application.test_application import EXAMPLES
+
+pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
+
+LOST_ANSWER = """[[faults]]
+request = "POST /trips"
+kind = "reset"
+when = { from = "payments", to = "trips", message = "answer to POST /charge" }
+"""
+CRASH = """[[faults]]
+request = "POST /trips"
+kind = "crash"
+target = "trips"
+restart_after = "10ms"
+when = { from = "hotels", to = "trips", message = "answer to POST /book" }
+"""
+OUTCOMES = """[expect.effects]
+charge = { sql = "SELECT trip FROM ledger WHERE kind = 'charge'" }
+refund = { sql = "SELECT trip FROM ledger WHERE kind = 'refund'" }
+room = { sql = "SELECT trip FROM bookings WHERE status = 'booked'" }
+[expect.outcomes]
+booked = ["charge", "room"]
+"""
+
+
+def run_saga(name, faults, expect=""):
+    """Return the exit code, and the report in one line."""
+    require("postgresql")
+    for source in (EXAMPLES / "saga").glob("*.*"):
+        text = source.read_text().replace('"python3"', json.dumps(sys.executable))
+        Path(source.name).write_text(text + expect if source.stem == name else text)
+    Path("trials.toml").write_text(f'name = "trials"\napplication = "{name}.toml"\n{faults}')
+    process = run_chaosctl("run", "trials.toml")
+    return process.returncode, " ".join(process.stdout.split())
+
+
+def test_a_forgotten_compensation_fails():
+    code, report = run_saga("forgets", LOST_ANSWER)
+    assert code == ExitCode.REGRESSED, report
+    assert "A failed request was not atomic (payments, ledger)." in report
+    assert "it gave up, but payments gained 2 rows" in report
+
+
+def test_a_saga_passes_if_it_or_its_recovery_undoes_each_step():
+    code, report = run_saga("compensates", LOST_ANSWER + CRASH)
+    assert code == ExitCode.PASSED, report
+
+
+def test_the_outcomes_of_the_file_decide_whether_a_scenario_may_end_refunded():
+    code, report = run_saga("compensates", LOST_ANSWER, OUTCOMES + 'refunded = ["charge", "refund"]')
+    assert code == ExitCode.PASSED, report
+    code, report = run_saga("compensates", LOST_ANSWER, OUTCOMES)
+    assert code == ExitCode.REGRESSED, report
+    assert "fits no outcome" in report

@@ -1,0 +1,167 @@
+"""`chaosctl explore` judges a scenario by its changes: it finds planted bugs without a query, and passes their twins.
+
+planted_notes.py explains its bugs. test_explore_application.py explains the result.
+"""
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.services.servers.system import load_system
+from chaosctl.support.errors import ExitCode
+from tests.applications.execution.test_explore_application import CHAOSCTL, explore, run_chaosctl
+from tests.runner.application.test_application import EXAMPLES, with_program
+from tests.waiting import wait_until
+
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
+
+TICKETS = EXAMPLES / "tickets"
+
+NOTES = with_program(
+    Path(__file__).with_name("planted_notes.py"),
+    """name = "notes"
+settle = "1s"
+workload.scenario = [PROGRAM, "scenario", "{url}", "{id}"]
+[system.environment]
+CACHE = "{cache:6379}"
+MAIL = "{mail:80}"
+[system.services]
+cache = { kind = "redis" }
+migrate = { start = [PROGRAM, "migrate"], once = true }
+worker = { start = [PROGRAM, "worker"] }
+mail = { start = [PROGRAM, "mail", "{port:80}"], ready = "http://{listen:80}/", stub = true }
+api = { start = [PROGRAM, "api", "{port:80}"], ready = "http://{listen:80}/" }
+""",
+)
+
+
+def require(*kinds):
+    if missing := next(filter(None, (load_system(kind).install_command() for kind in kinds)), None):
+        pytest.skip(missing)
+
+
+def explore_notes(bug, *arguments, kind="postgresql"):
+    require(kind, "redis")
+    (port,) = load_system(kind).ports
+    variables = f'BUG = "{bug}"\nKIND = "{kind}"\nDATABASE = "{{db:{port}}}"\nCACHE ='
+    Path("notes.toml").write_text(NOTES.replace("CACHE =", variables) + f'db = {{ kind = "{kind}" }}\n')
+    return explore("notes.toml", "--only=PUT", *arguments)
+
+
+def copy_tickets():
+    require("postgresql")
+    for source in TICKETS.glob("*.*"):
+        Path(source.name).write_text(source.read_text().replace('"python3"', json.dumps(sys.executable)))
+
+
+@pytest.mark.thorough
+def test_the_last_seat_is_sold_twice_and_the_report_shows_the_race():
+    copy_tickets()
+    result = explore("tickets.toml", "--only=tickets/", "--limit=2")
+    (finding,) = result["findings"]
+    assert result["exit_code"] == ExitCode.REGRESSED
+    assert "tickets gained 2 rows. One after the other, it gains 1 row." in finding["title"]
+    report = run_chaosctl("report").stdout
+    assert all(text in report for text in ("first", "second", "(held)", f'"{finding["keys"][0]}" = "WHY"'))
+    assert "INSERT INTO tickets" in report
+    innermost = finding["stacks"][0]["frames"][0]
+    assert "INSERT INTO tickets" in Path(innermost["file"]).read_text().splitlines()[innermost["line"] - 1]
+
+
+HANGS_AT_A_POST = """
+import http.server, sys, time
+class Handler(http.server.SimpleHTTPRequestHandler):
+    def do_POST(self): time.sleep(600)
+http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+
+
+@pytest.mark.thorough
+def test_a_request_that_is_under_way_at_a_kill_does_not_stay_in_the_results():
+    Path("api.py").write_text(HANGS_AT_A_POST)
+    Path("scenario.py").write_text("import sys, urllib.request; urllib.request.urlopen(sys.argv[1], b'a secret')")
+    python = json.dumps(sys.executable)
+    Path("hang.toml").write_text(f"""name = "hang"
+        workload = {{ scenario = [{python}, "scenario.py", "{{url}}"], timeout = "5m" }}
+        system.services.api = {{ start = [{python}, "api.py", "{{port:80}}"], ready = "http://{{listen:80}}/" }}""")
+
+    def files_with_the_request():
+        return list(Path("results").glob("*/*/nodes/api/request-[0-9]*"))
+
+    with subprocess.Popen([*CHAOSCTL, "explore", "hang.toml"]) as process:
+        try:
+            wait_until(files_with_the_request)
+        finally:
+            process.kill()
+    wait_until(lambda: not files_with_the_request())
+
+
+@pytest.mark.conformance
+def test_a_regression_test_fails_until_the_fix_and_a_finding_can_be_accepted():
+    copy_tickets()
+    finding, double_click = explore("tickets.toml")["findings"]
+    assert double_click["question"]
+    regression_test = shutil.copy(finding["file"], ".")
+    assert run_chaosctl("run", regression_test).returncode == ExitCode.REGRESSED
+
+    lines = ", ".join(f'"{key}" = "We overbook."' for key in finding["keys"] + double_click["keys"])
+    accepted = explore("tickets.toml", "--only=tickets/", f"--set=expect.accept={{ {lines} }}")
+    assert (accepted["verdict"], accepted["findings"]) == ("pass", [])
+    assert "We overbook." in accepted["accepted"][0]
+
+    shutil.copy("locked.toml", "tickets.toml")
+    assert run_chaosctl("run", regression_test).returncode == ExitCode.PASSED
+    assert explore("tickets.toml")["verdict"] == "pass"
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("bug", "kind", "cause"),
+    [
+        ("none", "postgresql", None),
+        ("none", "mariadb", None),
+        ("lost-count", "mariadb", "PUT /notes/*, race: totals"),
+        ("stale-cache", "postgresql", "missing: note:{id}"),
+        ("no-key", "postgresql", "PUT /notes/*, doubled: mail"),
+        ("drops-mail", "postgresql", "missing: mail"),
+    ],
+)
+def test_each_bug_is_found_by_its_cause(bug, kind, cause):
+    result = explore_notes(bug, kind=kind)
+    assert result["verdict"] == ("fail" if cause else "pass"), result["why"]
+    assert [finding["cause"] for finding in result["findings"]][:1] == ([cause] if cause else [])
+
+
+@pytest.mark.conformance
+def test_a_bug_that_shows_only_once_does_not_pass(tmp_path):
+    result = explore_notes("rare-mail", "--workers=1", f'--set=system.environment.ONCE="{tmp_path / "once"}"')
+    assert result["verdict"] == "unknown"
+    assert "did not happen again" in result["why"]
+
+
+@pytest.mark.conformance
+def test_an_ignored_column_is_not_compared():
+    assert explore_notes("lost-count", '--set=expect.ignore=["totals.edit*"]')["verdict"] == "pass"
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("code", "words"),
+    [
+        ("print('no luck'); exit(3)", ["fails without any fault, with status 3", "no luck"]),
+        ("pass", ["sends no request", "$BASE_URL"]),
+        ("print('asleep', flush=True); time.sleep(999)", ["hangs", "asleep"]),
+        ("post(); open('first', 'x')", ["when it runs again", "$CHAOSCTL_ID", "FileExistsError"]),
+    ],
+)
+def test_an_unusable_scenario_ends_before_the_first_trial(code, words):
+    copy_tickets()
+    post = "post = lambda: urllib.request.urlopen(os.environ['BASE_URL'] + '/shows/a?seats=1', b'')"
+    Path("scenario.py").write_text(f"import os, time, urllib.request\n{post}\n{code}")
+    process = run_chaosctl("explore", "tickets.toml", "--set=recovery_timeout=5s")
+    assert process.returncode == ExitCode.RUN_ERROR
+    assert [word for word in words if word not in process.stderr] == []

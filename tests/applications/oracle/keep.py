@@ -1,0 +1,31 @@
+"""Keeps what the judge needs of a search, for test_recorded.py.
+
+python -m tests.applications.oracle.keep NAME results/EXPERIMENT/latest
+"""
+
+import gzip
+import sys
+from pathlib import Path
+
+import msgspec
+
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.applications.records.exploration import read_search
+
+FOLDER = Path(__file__).with_name("recorded")
+EVENTS = ("warmed_up", "sampled", "restart_sampled", "trial_ended")
+
+
+def keep(name: str, folder: Path) -> None:
+    """Write the events of the instances that searched into one file. `node` tells them apart."""
+    lines = []
+    for number, run in enumerate(read_search(folder).runs):
+        for row in read_run(folder.joinpath(*run.path)).recording.events:
+            if row.event in EVENTS and not run.repeats:
+                row.fields.get("trial", {}).update(messages=[], second_messages=[])
+                lines.append(msgspec.json.encode(msgspec.structs.replace(row, node=str(number))) + b"\n")
+    (FOLDER / f"{name}.jsonl.gz").write_bytes(gzip.compress(b"".join(lines), mtime=0))
+
+
+if __name__ == "__main__":
+    keep(sys.argv[1], Path(sys.argv[2]).resolve())

@@ -1,0 +1,193 @@
+"""Builds small recordings of trials, from rows as a database has them.
+
+shop = app([new("payments", amount=5)])             # What PAY does in each sample.
+shop.fault([new("payments", amount=5)] * 2).verdict()      # "doubled: payments"
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+
+import msgspec
+
+from chaosctl.analysis.history.effects import Contract
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.applications.oracle.judge import Judgement, judge_trials
+from chaosctl.applications.oracle.rows import CALL_LABEL, Flattener
+from chaosctl.applications.records.trials import (
+    Answer,
+    Change,
+    KnownRequest,
+    KnownService,
+    Sample,
+    TracedId,
+    Trial,
+    UsualMessage,
+    WarmUp,
+)
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+NOW_S = 1_800_000_000
+OWN_ID, EARLIER_ID, LATE_ID = "u1aaaaaaaaaaaaaa", "u2bbbbbbbbbbbbbb", "u3cccccccccccccc"
+FLATTENER = Flattener(own_ids=[OWN_ID], all_ids=[OWN_ID, EARLIER_ID, LATE_ID], now_s=NOW_S, unsettled_ids=[LATE_ID])
+
+PAY, CANCEL = "POST /pay", "POST /cancel"
+OK, CONFLICT, UNAUTHORIZED = Answer(status="200"), Answer(status="409"), Answer(status="401")
+ERROR = Answer(status="500", is_error=True)
+
+RESET = {"kind": "reset", "when": {"from": "db", "to": "api", "message": "answer to COMMIT"}}
+DELAY = {"kind": "delay", "when": {"from": "api", "to": "db", "message": "COMMIT"}}
+CRASH = {"kind": "crash", "target": "api"}
+
+SERVICES = {
+    "api": KnownService(role="api"),
+    "worker": KnownService(role="worker"),
+    "db": KnownService(role="server", is_readable=True),
+    "broker": KnownService(role="server", why_it_forgets="It keeps nothing on disk."),
+    "bank": KnownService(role="stub"),
+}
+
+
+# Changes.
+
+
+def new(table, store="table", **row) -> Change:
+    return FLATTENER.change(store, table, None, row)
+
+
+def gone(table, **row) -> Change:
+    return FLATTENER.change("table", table, row, None)
+
+
+def changed(table, **columns) -> Change:
+    """A column that changes has a tuple of its old and its new value."""
+    pairs = {name: value if isinstance(value, tuple) else (value, value) for name, value in columns.items()}
+    return FLATTENER.change("table", table, *({name: pair[side] for name, pair in pairs.items()} for side in (0, 1)))
+
+
+def key(name, old, value, *, expires=False, is_fleeting=True) -> Change:
+    rows = (None if each is None else {"expires": expires, "value": each} for each in (old, value))
+    return msgspec.structs.replace(
+        FLATTENER.change("redis", name, *rows), expires=expires, is_fleeting=expires and is_fleeting
+    )
+
+
+def call(stub="bank", idempotency_key=0, store="call", **body) -> Change:
+    change = new(stub, store, body=body)
+    change.cells[CALL_LABEL] = None, "POST /charges"
+    change.idempotency_key = idempotency_key
+    return change
+
+
+def mail(**body) -> Change:
+    return call("smtp", store="mail", **body)
+
+
+def effect(name, request_id=OWN_ID) -> Change:
+    return new(name, "effect", id=request_id)
+
+
+def message(source="api", dest="db", label="SELECT", **fields) -> UsualMessage:
+    return UsualMessage(source=source, dest=dest, label=label, **fields)
+
+
+COMMIT = message(label="CALL pay", writes=["pay()"], commits=True)
+
+# Runs.
+
+Changes = list[Change] | Callable[[int], list[Change]]
+"""Those of every sample, or a function of the sample's number."""
+
+
+@dataclass(frozen=True)
+class Run:
+    """The records of one instance. Each method returns a copy with more of them."""
+
+    warm_up: WarmUp
+    samples: tuple[Sample, ...] = ()
+    restarts: dict[str, list[Change]] = field(default_factory=dict)
+    trials: tuple[Trial, ...] = ()
+    ignore: Sequence[str] = ()
+    other_events: tuple[tuple[str, dict], ...] = ()
+
+    def sampled(self, requests, changes: Changes, *answers, race=None, first=()) -> "Run":
+        samples = [
+            Sample(
+                requests=requests,
+                race=race,
+                answers=list(answers or [OK] * len(requests)),
+                changes=changes(number) if callable(changes) else changes,
+                first_changes=list(first),
+            )
+            for number in range(3)
+        ]
+        return replace(self, samples=(*self.samples, *samples))
+
+    def twice(self, changes: Changes, *answers, race="twice") -> "Run":
+        return self.sampled([PAY, PAY], changes, *answers, race=race)
+
+    def restarted(self, service, changes) -> "Run":
+        return replace(self, restarts=self.restarts | {service: changes})
+
+    def ignoring(self, *patterns) -> "Run":
+        return replace(self, ignore=patterns)
+
+    def fault(self, changes, *answers, fault=RESET, name="", requests=(PAY,), **fields) -> "Run":
+        trial = Trial(
+            name=name or f"trial {len(self.trials) + 1}",
+            fault={"request": requests[0]} | fault,
+            requests=list(requests),
+            answers=list(answers or [OK] * len(requests)),
+            changes=changes,
+            **fields,
+        )
+        return replace(self, trials=(*self.trials, trial))
+
+    def race(self, changes, *answers, race="twice", requests=(), **fields) -> "Run":
+        requests = requests or (PAY, CANCEL if race == "together" else PAY)
+        fault = DELAY | {"race": race} | ({"with": requests[1]} if race == "together" else {})
+        return self.fault(changes, *answers, fault=fault, requests=requests, race=race, **fields)
+
+    def recording(self) -> Recording:
+        """Return the records as they are read back from JSON."""
+        events = [
+            ("warmed_up", {"warm_up": self.warm_up}),
+            *(("sampled", {"sample": sample}) for sample in self.samples),
+            *(("restart_sampled", {"service": name, "changes": rows}) for name, rows in self.restarts.items()),
+            *(("trial_ended", {"trial": trial}) for trial in self.trials),
+            *self.other_events,
+        ]
+        rows = [
+            EventRow(time=0, node="runner", role="runner", event=name, fields=fields)
+            for name, fields in msgspec.json.decode(msgspec.json.encode(events))
+        ]
+        return replace(RecordingBuilder().call("pay", 0, 1).recording(), events=rows)
+
+    def judgement(self) -> Judgement:
+        """Return that of the last trial."""
+        return judge_trials(self.recording(), self.ignore)[1][-1]
+
+    def verdict(self) -> str:
+        """Return "pass", "remark", or the symptom, such as "lost: orders". A doubt adds a question mark."""
+        judgement = self.judgement()
+        symptom, remarks = judgement.symptom, judgement.remarks
+        if not symptom:
+            return "remark" if remarks else "pass"
+        return f"{symptom.kind}{'?' * bool(symptom.doubt)}: {', '.join(symptom.subjects)}".removesuffix(": ")
+
+
+def app(changes: Changes, answer=OK, request: dict | None = None, others=(), **warm_up) -> Run:
+    """Return a run with three samples of PAY. `request` has fields of `KnownRequest`, and `warm_up` of `WarmUp`."""
+    requests = [KnownRequest(name=PAY, **{"messages": [COMMIT]} | (request or {})), *others]
+    return Run(WarmUp(services=SERVICES, requests=requests, **warm_up)).sampled([PAY], changes, answer)
+
+
+BOTH = ["order", "charge"]
+CONTRACT = Contract(effects=BOTH, exactly_once=["charge"], outcomes={"done": BOTH}, has_id_in_answer=False)
+
+
+def traced(orders, charges, *answers, request=None, **fields):
+    """Return a run of an operation with two declared effects, which have happened this often."""
+    counts = {"order": orders, "charge": charges}
+    trace = TracedId(operation=PAY, id=OWN_ID, counts=counts, is_acknowledged=OK in (answers or [OK]), **fields)
+    return app([], request=request, contracts={PAY: CONTRACT}).fault([], *answers, traces=[trace])

@@ -1,0 +1,149 @@
+"""A finding says where to look: statements, commits, frames and a remedy."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from chaosctl.analysis.history.request_flow import trial_flow
+from chaosctl.applications.records.trials import Answer, StackFrame, StackTrace, Trial
+from chaosctl.applications.reports.ci import annotations
+from chaosctl.reports.sequence.request import diagram_of_request
+from tests.analysis.metrics.run_builder import RunBuilder
+from tests.applications.oracle.recordings import CONFLICT, DELAY, ERROR, OK, PAY, app, message, new
+from tests.applications.oracle.test_exploration import explore
+
+TABLES = ["orders", "payments", "feed"]
+ROWS = [new(table, total=5) for table in TABLES]
+USUAL = [message(label=f"INSERT {table}", writes=[table], commits=True) for table in TABLES]
+SHOP = app(ROWS, request={"messages": USUAL}).twice(ROWS, OK, CONFLICT)
+
+
+class Traffic:
+    """The messages of one trial."""
+
+    def __init__(self):
+        self.run = RunBuilder(workload="application", placement={"api": ("api",), "db": ("db",)})
+        self.send("c0", "api", PAY)
+
+    def send(self, source, dest, label, *, is_reset=False, **fields):
+        at_ms = 100 + len(self.run.messages)
+        self.run.message(at_ms, source, dest, type=label, **fields)
+        if is_reset:
+            self.run.fault(at_ms, at_ms, "reset")
+            self.run.message(at_ms, "", "", "dropped", id=self.run.messages[-1].id, faults=[0])
+        return self
+
+    def call(self, label, reset="", answer="answer to", *, commits=True):
+        self.send("api", "db", label, is_reset=reset == "call", sql=f"{label} (?)", connection=1, commits=commits)
+        if answer:
+            self.send("db", "api", f"{answer} {label}", is_reset=reset == "answer", is_answer=True, connection=1)
+        return self
+
+    def trial(self, *answers, **fields):
+        run = SHOP.fault(ROWS[:1], *answers, messages=[row.id for row in self.run.messages], **fields)
+        recording = replace(self.run.recording, events=run.recording().events)
+        return SimpleNamespace(trials=run.trials, recording=lambda: recording)
+
+    def steps(self, *answers, **fields):
+        flow = trial_flow(self.trial(*answers, **fields).recording(), 0, ["payments"])
+        return [row.step for row in diagram_of_request(flow).rows()]
+
+
+@pytest.mark.parametrize(
+    ("reset", "answer", "note", "sentence"),
+    [
+        ("call", "", "fault here, did not arrive", "In this trial, commit 1 of 3 lasted."),
+        ("answer", "answer to", "fault at its answer, lasted", "In this trial, commits 1 to 2 of 3 lasted."),
+        ("", "error answer to", "failed", "In this trial, commit 1 of 3 lasted."),
+        ("", "", "may have lasted", ""),
+    ],
+)
+def test_a_commit_has_lasted_only_if_the_server_said_so(reset, answer, note, sentence):
+    (finding,) = explore(Traffic().call("INSERT orders").call("INSERT payments", reset, answer).trial(ERROR)).findings
+    assert [(each.text, each.note) for each in finding.statements] == [
+        ("INSERT orders (?)", "commit 1 of 3, lasted"),
+        ("INSERT payments (?)", f"commit 2 of 3, {note}"),
+        ("INSERT feed", "never sent"),
+    ]
+    assert finding.commits == sentence
+    assert "one transaction" in finding.remedy
+
+
+def test_no_number_of_writes_hides_the_deciding_commit():
+    traffic = Traffic().call("COMMIT (INSERT orders)")
+    for number in range(100):
+        traffic.call(f"INSERT payments {number}", commits=False)
+    traffic.call("UPDATE feed", "call", "", commits=False)
+    assert {"COMMIT (INSERT orders)", "UPDATE feed (connection reset)"} <= {step.text for step in traffic.steps(ERROR)}
+    assert explore(traffic.trial(ERROR)).findings[0].statements[0].text.startswith("COMMIT")
+
+
+def test_equal_retries_share_a_row_and_a_refusal_with_status_200_is_not_ok():
+    traffic = Traffic().call("INSERT orders", "answer").send("api", "c0", "error", is_answer=True)
+    for _ in range(6):
+        traffic.send("c0", "api", PAY).send("api", "c0", "pay_ok", is_answer=True)
+    assert [step.text for step in traffic.steps(ERROR, *[Answer(status="200", shape="form")] * 6)][3:] == [
+        "500",
+        f"{PAY} (again)",
+        "200, not the usual answer",
+        "5 more retries with the same result",
+    ]
+
+
+def test_a_server_keeps_its_name_if_a_race_holds_its_answer():
+    traffic = Traffic().call("SELECT orders", "answer").call("INSERT orders")
+    steps = traffic.steps(second_messages=[row.id for row in traffic.run.messages[-2:]])
+    assert (steps[-1].senders, steps[-1].receivers) == (("second",), ("db",))
+
+
+def test_other_trials_of_a_finding_add_their_lines_without_the_callers_that_are_known():
+    run = SHOP
+    for line, rows in [(1, ROWS[:1]), (2, ROWS[:1]), (3, ROWS)]:
+        frames = StackFrame("/app.py", line), StackFrame("/app.py", 9)
+        run = run.fault(rows, ERROR, stacks=[StackTrace("api", "Error", frames)])
+    (finding,) = explore(run).findings
+    assert [[frame.line for frame in trace.frames] for trace in finding.stacks] == [[1, 9], [2]]
+
+
+def race_with_reset(frame, service="api", **changes):
+    fault = {"kind": "reset", "request": PAY, "when": DELAY["when"]} | changes
+    reset = Trial(name="reset", fault=fault, requests=[PAY], stacks=[StackTrace(service, "Error", (frame,))])
+    return explore(replace(SHOP.race(ROWS * 2), other_events=[("reset_tried", {"trial": reset})]))
+
+
+@pytest.mark.parametrize(
+    "other", [{}, {"service": "worker"}, {"request": "GET /"}, {"when": DELAY["when"] | {"nth": 2}}]
+)
+def test_a_race_takes_its_frames_only_from_a_reset_at_the_same_message(other):
+    (finding,) = race_with_reset(StackFrame("/app.py", 2), **other).findings
+    assert [trace.occasion for trace in finding.stacks] == ([] if other else ["after a reset at the same message"])
+    assert "row lock" in finding.remedy
+
+
+@pytest.mark.parametrize(
+    ("file", "code", "place"),
+    [
+        ("{}/app.py", "", "app.py,line=2"),
+        ("/container/app.py", "pay()", "app.py,line=2"),
+        ("/container/app.py", "refund()", "shop.toml,line=1"),
+        ("/container/app.py", "", "shop.toml,line=1"),
+        ("/etc/passwd", "", "shop.toml,line=1"),
+        ("/\0", "", "shop.toml,line=1"),
+    ],
+)
+def test_the_annotation_is_at_the_logged_line_only_if_the_repository_has_it(file, code, place, tmp_path):
+    (tmp_path / "app.py").write_text("def handle():\n    pay()\n")
+    (note,) = annotations(race_with_reset(StackFrame(file.format(tmp_path), 2, code=code)), "shop.toml", tmp_path)
+    assert f" file={place}," in note
+
+
+def test_the_remedy_for_a_half_done_two_phase_commit_is_its_log():
+    bank = app(ROWS, request={"messages": [message(label="XA PREPARE", commits=True, is_prepare=True), *USUAL]})
+    assert "Store the decision" in explore(bank.fault(ROWS[:1], ERROR)).findings[0].remedy
+
+
+def test_a_commit_of_the_restarted_program_is_not_counted_to_the_request():
+    traffic = Traffic().call("INSERT orders").call("INSERT payments", "call", "").call("INSERT feed")
+    (finding,) = explore(traffic.trial(ERROR, fault={"kind": "crash", "target": "api"})).findings
+    assert finding.commits.startswith("In this trial, commit 1 of 3 lasted.")

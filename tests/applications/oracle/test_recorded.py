@@ -1,0 +1,75 @@
+"""Recordings of real programs get their right verdicts. Each lists the trials that must fail; all others must pass.
+
+Each file in recorded/ has the samples and trials of one search. keep.py adds one.
+"""
+
+from dataclasses import replace
+from itertools import groupby
+
+import pytest
+
+from chaosctl.analysis.history.files.log_files import read_rows
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.applications.oracle.causes import group_by_cause, suspect_of
+from chaosctl.applications.oracle.judge import judge_trials
+from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.applications.oracle.keep import FOLDER
+
+CAUSES = {
+    # Gitea 1.25.5 lowers both counts of stars even if its DELETE finds no row. It writes its activity feed in a second
+    # transaction, and the size of a new repository in a third.
+    "gitea": {
+        "DELETE /api/v1/user/starred/tester/*, race: repository, user": 3,
+        "missing: action": 1,
+        "POST /api/v1/user/repos, half done: action, repository": 3,
+        "POST /api/v1/repos/tester/*/issues, half done: action": 2,
+        "POST /api/v1/repos/tester/*/issues/*/comments, half done: action": 2,
+    },
+    # Oscar 4.2.1 accepts a voucher for a basket that is being checked out at the full price. It also counts the uses
+    # of a voucher by reading and writing back (django-oscar#4580).
+    "oscar": {
+        "POST /api/basket/add-voucher/ and POST /api/checkout/, race: offer_conditionaloffer, order_line, "
+        "order_lineprice, order_order, order_orderdiscount, order_orderlinediscount, voucher_voucher, "
+        "voucher_voucherapplication": 4,
+        "POST /api/checkout/, race: offer_conditionaloffer, voucher_voucher": 2,
+    },
+    # Celery on RabbitMQ acknowledges before the work. Only the crash between the two loses it.
+    "celery-early-ack": {"missing: exports": 1},
+    # Two replicas claim rows with SKIP LOCKED, and send a mail for each. That is correct.
+    "job-table": {},
+    # MLflow looks for a tag and then inserts it. The loser of a race gets the unique violation as a 400.
+    "mlflow": {"POST /api/*.*/mlflow/runs/set-tag, refused: answers": 1},
+    # Small programs with one planted bug. Their twins, whose names end with "-good", must have no symptom.
+    "bankfeed-bug": {"missing: entries": 4},  # A job that runs again flips the signs back.
+    "crm-bug": {"POST /deals, doubled: auditlog": 4, "POST /deals/*/win, doubled: auditlog": 3},  # A stale buffer.
+    "invoicing-bug": {"POST /companies/*/invoices, race: companies, invoices": 2, "missing: companies, invoices": 4},
+    "memberships-bug": {"POST /members/*/renewals, doubled: members": 1},  # A retry extends a date again.
+    "sharing-bug": {"missing: grant:plan-{id}:*": 4},  # A key never gets its expiry.
+    "waitlist-bug": {"POST /courses/pottery/waitlist, race: signups": 2},  # Two users get one position.
+    "damage-becomes-normal-bug": {"missing: orders": 1, "POST /orders/*, stays wrong: orders": 1},
+    "others-rows-deleted-bug": {"POST /orders/*, harms others: orders": 3},
+    "same-number-twice-bug": {"POST /invoices/*, race: invoices": 2},
+    "polled-counter-bug": {"POST /votes/*, doubled: totals": 1},
+    "lost-month-bug": {"POST /renewals/*, race: members": 2},
+    "race-refuses-valid-request-bug": {"POST /ensure/*, refused: answers": 1},
+    "cron-twice-bug": {"POST /reminders, race: mail": 4, "POST /reminders, doubled: mail": 2},
+    "last-admin-bug": {
+        "POST /teams/*/members/ann/step-down and POST /teams/*/members/ben/step-down, race: org_member": 1
+    },
+    "saga-bug": {"POST /trips, not undone: bookings, hotels": 3, "POST /trips, not undone: ledger, payments": 4},
+    "refund-and-goods-bug": {"extra: refunds": 3},
+} | {file.name.removesuffix(".jsonl.gz"): {} for file in sorted(FOLDER.glob("*-good.jsonl.gz"))}
+
+
+@pytest.mark.parametrize("name", CAUSES)
+def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
+    suspects, trial_count = [], 0
+    for _instance, events in groupby(read_rows(FOLDER / f"{name}.jsonl.gz", EventRow), key=lambda row: row.node):
+        recording = replace(RecordingBuilder().call("pay", 0, 1).recording(), events=list(events))
+        judge, judgements = judge_trials(recording, ())
+        trial_count += len(judgements)
+        suspects += [suspect_of(each.trial, symptom, judge.warm_up) for each in judgements for symptom in each.symptoms]
+    found = {str(cause): len(group) for cause, group in group_by_cause(suspects).items()}
+    assert trial_count >= 8
+    assert found == CAUSES[name]
+    assert list(found)[:1] == list(CAUSES[name])[:1]

@@ -1,0 +1,90 @@
+"""Values that look alike are told apart, and those that rightly differ are not. test_damages.py uses real stores."""
+
+import pytest
+
+from chaosctl.applications.oracle.rows import DAY_S, Flattener, Redactor
+from tests.applications.oracle.recordings import EARLIER_ID, NOW_S, OWN_ID, app, changed, gone
+
+START = "2031-05-01 10:00"
+
+WRONG = {  # The old value, the usual new one, and the trial's.
+    "the last digit of a bigint": (2**62, 2**62 + 5000, 2**62 + 5001),
+    "a tiny step": (1, 1.00000025, 1.00000026),
+    "a fixed time": (None, START, "2031-05-01 10:01"),
+    "a fixed step": (START, "2031-05-01 12:00", "2031-05-01 12:01"),
+    "a time that leaves the present": (NOW_S - 1, NOW_S, NOW_S + 1200),
+    "values in the wrong items": ([], [{"a": 1, "b": 2}, {"a": 3, "b": 4}], [{"a": 1, "b": 4}, {"a": 3, "b": 2}]),
+    "a count under the wrong key": ({"17": 5, "23": 5}, {"17": 4, "23": 5}, {"17": 5, "23": 4}),
+    "another owner": (OWN_ID, OWN_ID, EARLIER_ID),
+    "NULL for an empty object": ({}, {}, None),
+    "a space at the end": (None, "a", "a "),
+}
+
+
+def verdict(usual, found):
+    redactor = Redactor()
+
+    def changes(pair):
+        return redactor.redact([changed("t", count=(1, 2), a=pair)])
+
+    return app(lambda number: changes(usual(number))).fault(changes(found)).verdict()
+
+
+@pytest.mark.parametrize(("old", "usual", "found"), WRONG.values(), ids=WRONG)
+def test_small_difference_fails(old, usual, found):
+    assert verdict(lambda _: (old, usual), (old, usual)) == "pass"
+    assert verdict(lambda _: (old, usual), (old, found)) in ("lost: t", "doubled: t")
+
+
+@pytest.mark.parametrize("old", [None, "old"])
+@pytest.mark.parametrize("found", [None, ""])
+def test_random_token_must_not_be_empty(old, found):
+    assert verdict(lambda number: (old, f"token{number}"), (old, found)) == "lost: t"
+
+
+@pytest.mark.parametrize("item", [["paid"], [{"state": "paid"}], "paid ", "paid,"], ids=str)
+def test_what_all_requests_share_may_grow_to_any_length_but_only_by_the_usual_step(item):
+    def usual(number):
+        return item * (number + 1), item * (number + 2)
+
+    assert verdict(usual, usual(300)) == "pass"
+    assert verdict(usual, (item * 300, item * 302)) != "pass"
+
+
+ODD_TRAITS = {  # The usual changes, and the trial's.
+    "a reversed transfer": [
+        [changed("t", kind=kind, balance=(50, 50 + step)) for kind, step in zip(kinds, (-5, 5), strict=True)]
+        for kinds in (["giro", "savings"], ["savings", "giro"])
+    ],
+    "the wrong row is deleted": [[gone("t", owner=OWN_ID, size=size)] for size in (1, 2)],
+    "a seat that was taken": [[changed("t", owner=(old, OWN_ID))] for old in (None, EARLIER_ID)],
+    "another order": [[changed("t", a=([], steps))] for steps in (["pick", "pack"], ["pack", "pick"])],
+    "a new order that is lost": [[changed("t", a=(["x", "y"], ["y", "x"]))], []],
+    "a date in a text": [[changed("t", a=(None, f"by 2031-0{month}-01 10:00"))] for month in (5, 6)],
+    "a number that looks like a time": [[changed("t", a=(0, NOW_S + step))] for step in (9001, 9002)],
+}
+
+
+@pytest.mark.parametrize(("usual", "found"), ODD_TRAITS.values(), ids=ODD_TRAITS)
+def test_odd_trait_is_a_question_unless_it_varies_without_a_fault(usual, found):
+    assert app(usual).fault(usual).verdict() == "pass"
+    assert app(usual).fault(found).verdict() == "other trait?: t"
+    assert app(lambda number: [usual, found][number % 2]).fault(found).verdict() == "pass"
+    assert app(usual).ignoring("t.*").fault(found).verdict() == "pass"
+
+
+@pytest.mark.parametrize(("later_s", "expected"), [(DAY_S * 0.7, "pass"), (60, "lost: t")])
+def test_date_of_today_changes_only_at_midnight(later_s, expected):
+    usual, found = (
+        [Flattener([], [], now_s).change("table", "t", None, {"day": day})]
+        for now_s, day in ((NOW_S, "2027-01-15"), (NOW_S + later_s, "2027-01-16"))
+    )
+    assert app(usual).fault(found).verdict() == expected
+
+
+def test_month_from_a_last_day_is_a_month():
+    assert verdict(lambda _: ("2030-12-31", "2031-01-31"), ("2031-01-31", "2031-02-28")) == "pass"
+
+
+def test_random_name_may_have_more_words_than_in_the_samples():
+    assert verdict(lambda number: ("Ann Lee", f"Bo{number} Ng{number}"), ("Ann Lee", "Dr. Al Chan")) == "pass"

@@ -1,0 +1,358 @@
+"""Each rule for choosing trials, on the messages that a request was seen to cause."""
+
+from itertools import count
+
+import pytest
+
+from chaosctl.applications.plan.trials import default_plan, thorough_additions
+from chaosctl.applications.records.trials import CLIENTS, KnownRequest, KnownService, UsualMessage, WarmUp
+
+ROLES = {"api": "api", "wallet": "api", "worker": "worker", "db": "server", "queue": "server", "bank": "stub"}
+_exchanges = count(1)
+
+
+def ask(label, source="api", dest="db", *, exchange=0, nth=1, commits=False, **fields):
+    """Return a call with its answer."""
+    both = {"exchange": exchange or next(_exchanges), "nth": nth, "commits": commits}
+    return [
+        UsualMessage(source=source, dest=dest, label=label, **both, **fields),
+        UsualMessage(source=dest, dest=source, label=f"answer to {label}", is_answer=True, **both),
+    ]
+
+
+def sql(label, source="api", **fields):
+    """Return a statement such as "UPDATE stock". Outside a transaction, a write commits."""
+    verb, table, *lock = label.split()
+    if verb == "SELECT":
+        return ask(label, source, reads=[table], locks=bool(lock), **fields)
+    return ask(label, source, writes=[table], commits="exchange" not in fields, **fields)
+
+
+def transaction(*labels, name="COMMIT"):
+    exchange = next(_exchanges)
+    statements = [message for label in labels for message in sql(label, exchange=exchange)]
+    return [*ask("BEGIN", exchange=exchange), *statements, *ask(name, exchange=exchange, commits=True)]
+
+
+def charge(label="POST /charges", **fields):
+    return ask(label, dest="bank", **{"commits": True, "is_refusable": True} | fields)
+
+
+def request(*parts, name="pay", **fields):
+    called, answered = ask(name, CLIENTS, "api")
+    return KnownRequest(name=name, messages=[called, *(each for part in parts for each in part), answered], **fields)
+
+
+def warm_up_of(*requests, workers=1, links=(), **fields):
+    messages = [
+        message for each in requests for message in each.messages if CLIENTS not in (message.source, message.dest)
+    ]
+    used = {(each.dest, each.source) if each.is_delivery else (each.caller, each.callee) for each in messages}
+    names = {"api", *(name for link in (*used, *links) for name in link)}
+    services = {
+        name: KnownService(role=ROLES[name], replicas=workers if name == "worker" else 1) for name in sorted(names)
+    }
+    return WarmUp(services=services, requests=list(requests), links=sorted({*used, *links}), **fields)
+
+
+def plan_of(*requests, **fields):
+    return default_plan(warm_up_of(*requests, **fields), requests)
+
+
+def places(plan, action):
+    """Return the labels at which the trials with this action wait, in the order of the plan."""
+    triggers = [trial.fault["when"] for trial in plan if trial.name.startswith(f"{action} at ")]
+    return [when["message"] + (f" #{when['nth']}" if "nth" in when else "") for when in triggers]
+
+
+JOB = [UsualMessage(source="queue", dest="worker", label="job", is_delivery=True)]
+ACK = [UsualMessage(source="worker", dest="queue", label="ack", commits=True)]
+PUBLISH = ask("publish", dest="queue", commits=True)
+ORDER = transaction("SELECT stock", "UPDATE stock", "INSERT orders")
+SELL = sql("SELECT stock") + sql("UPDATE stock")
+
+
+def background(*parts):
+    return request(PUBLISH, JOB, *parts, is_async=True)
+
+
+# Faults.
+
+
+def test_transaction_is_reset_at_its_commit_at_that_answer_and_at_its_first_and_last_statement():
+    assert places(plan_of(request(ORDER)), "reset") == ["answer to COMMIT", "COMMIT", "SELECT stock", "INSERT orders"]
+
+
+def test_answer_to_the_main_work_is_lost_first():
+    assert places(plan_of(request(sql("UPDATE seen"), ORDER)), "reset")[0] == "answer to COMMIT"
+
+
+@pytest.mark.parametrize("is_idempotent", [True, False])
+def test_client_loses_its_answer_only_if_it_may_send_again(is_idempotent):
+    assert ("answer to pay" in places(plan_of(request(ORDER, is_idempotent=is_idempotent)), "reset")) == is_idempotent
+
+
+def test_delivery_and_an_ack_without_an_answer_are_reset():
+    assert {"job", "ack"} <= set(places(plan_of(background(sql("INSERT mails", "worker"), ACK)), "reset"))
+
+
+GAPS = {
+    "two transactions": (request(ORDER, transaction("INSERT log", name="COMMIT log")), "api", ["COMMIT log"]),
+    "a commit, a call and a job": (request(ORDER, charge(), PUBLISH), "api", ["POST /charges", "publish"]),
+    "the same statement twice": (request(sql("UPDATE sums"), sql("UPDATE sums", nth=2)), "api", ["UPDATE sums #2"]),
+    "a loop": (request(*(sql("UPDATE sums", nth=nth) for nth in range(1, 50))), "api", ["UPDATE sums #2"]),
+    "an ack before the work": (background(ACK, sql("INSERT mails", "worker")), "worker", ["ack", "INSERT mails"]),
+    "an ack after the work": (background(sql("INSERT mails", "worker"), ACK), "worker", ["INSERT mails", "ack"]),
+    "one step has no gap, but a crash follows it": (request(ORDER), "api", ["answer to COMMIT"]),
+    "so does that of its server": (request(ORDER), "db", ["answer to COMMIT"]),
+    "a stub is not crashed": (request(ORDER, charge()), "bank", []),
+}
+
+
+@pytest.mark.parametrize(("known", "service", "labels"), GAPS.values(), ids=GAPS)
+def test_crash_falls_into_each_gap_between_lasting_steps(known, service, labels):
+    assert places(plan_of(known), f"crash of {service}") == labels
+
+
+def test_server_that_forgets_is_crashed_after_the_client_was_told_that_all_is_well():
+    warm_up = warm_up_of(background(ACK))
+    warm_up.services["queue"].why_it_forgets = "It keeps nothing on disk."
+    assert places(default_plan(warm_up, warm_up.requests), "crash of queue") == ["job"]
+
+
+def test_each_kind_of_call_gets_one_503_and_each_stub_one_hang():
+    calls = charge("GET /rates", commits=False), charge(), charge(nth=2), charge("turn", is_refusable=False)
+    plan = plan_of(request(*calls), request(ORDER, charge("POST /refunds"), name="refund"))
+    assert sorted(places(plan, "503")) == ["GET /rates", "POST /charges", "POST /refunds"]
+    assert places(plan, "hang") == ["answer to GET /rates"]
+    assert sum(trial.fault.get("until") == "timeout" for trial in plan) == 1
+
+
+def test_commit_is_delayed_only_if_a_worker_could_overtake_it():
+    assert places(plan_of(request(PUBLISH, ORDER)), "delay") == []
+    assert places(plan_of(request(PUBLISH, ORDER, is_async=True)), "delay") == ["publish", "COMMIT"]
+
+
+def failovers(known, program, **fields):
+    warm_up = warm_up_of(known)
+    warm_up.services[program] = KnownService(role=ROLES[program], **{"replicas": 2} | fields)
+    return [trial for trial in default_plan(warm_up, [known]) if trial.fault.get("until") == "takeover"]
+
+
+def test_active_replica_is_paused_before_each_step_and_never_with_the_locks_of_a_transaction():
+    writes = sql("UPDATE jobs", "worker", exchange=-1) + sql("INSERT mails", "worker", exchange=-1)
+    plan = failovers(background(sql("SELECT jobs", "worker"), writes, ACK), "worker")
+    assert places(plan, "pause of the active worker") == ["UPDATE jobs", "ack"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "roles"),
+    [({"replicas": 1}, []), ({}, [False]), ({"has_standby": True}, [False, True]), ({"leases": ["a"]}, [False, True])],
+)
+def test_each_role_of_a_replica_is_paused_cut_off_and_crashed(fields, roles):
+    faults = [trial.fault for trial in failovers(background(ACK), "worker", **fields) if "race" not in trial.fault]
+    expected = [(is_standby, kind) for is_standby in roles for kind in ("crash", "pause", "reset")]
+    assert sorted(("standby" in fault, fault["kind"]) for fault in faults) == expected
+
+
+BEGIN = ask("BEGIN", "worker", exchange=-1)
+STALLS = {
+    "its BEGIN": (BEGIN, "BEGIN"),
+    "polls have a BEGIN too": ([], "answer to SELECT jobs"),
+    "it reads inside": (BEGIN + sql("SELECT sums", "worker", exchange=-1), "UPDATE sums"),
+}
+
+
+@pytest.mark.parametrize(("start", "label"), STALLS.values(), ids=STALLS)
+def test_leader_is_overtaken_after_its_last_read_and_at_best_outside_a_transaction(start, label):
+    known = background(sql("SELECT jobs", "worker"), start, sql("UPDATE sums", "worker", exchange=-1))
+    assert places(failovers(known, "worker", leases=["a"]), "race (twice), pause of the active worker") == [label]
+
+
+def test_replicas_of_an_api_fail_over_only_in_their_work_after_the_answer():
+    known = background(ACK)
+    assert failovers(known, "api") == []
+    known.messages += sql("UPDATE jobs")
+    assert places(failovers(known, "api"), "pause of the active api") == ["UPDATE jobs"]
+
+
+def test_recovery_of_a_link_is_tested_once_and_not_per_request():
+    plan = plan_of(background(ACK), request(ORDER, PUBLISH, JOB, ACK, name="other", is_async=True))
+    bursts = [trial.fault["when"] for trial in plan if "burst" in trial.fault]
+    assert sorted((when["from"], when["to"]) for when in bursts) == [
+        ("api", "db"),
+        ("api", "queue"),
+        ("worker", "queue"),
+    ]
+    assert places(plan, "half-open") == ["job"]
+    assert [trial.name for trial in plan if trial.is_long] == [plan[-1].name] == ["outage of queue [pay]"]
+
+
+def test_link_and_service_that_no_request_uses_still_get_a_fault():
+    names = {trial.name for trial in plan_of(request(ORDER), links=[("worker", "db")], polls=[("worker", "db")])}
+    assert {"reset of worker -> db [pay]", "crash of worker [pay]", "outage of db [pay]"} <= names
+    assert "reset of api -> db [pay]" not in names
+
+
+@pytest.mark.parametrize(
+    ("messages", "has_trials"),
+    [(sql("SELECT links"), False), (sql("DELETE links"), True), (charge("GET /rates", commits=False), True)],
+    ids=["it reads", "it writes", "it calls a stub"],
+)
+def test_what_a_get_does_decides(messages, has_trials):
+    assert bool(plan_of(request(messages, is_safe=True))) == has_trials
+
+
+def test_script_that_polls_and_acknowledges_is_aimed_at_by_the_id():
+    plan = plan_of(background(ask("EVALSHA", "worker", "queue", commits=True, with_id=True)))
+    triggers = [trial.fault.get("when", {}) for trial in plan if trial.fault["kind"] == "crash"]
+    assert {"from": "worker", "to": "queue", "message": "EVALSHA", "with_id": True} in triggers
+
+
+# Races.
+
+HOLDS = {
+    "a write after a read": (SELL, ["UPDATE stock"]),
+    "an insert after a check": (sql("SELECT users") + sql("INSERT users"), ["INSERT users"]),
+    "a call after a check": (
+        sql("SELECT orders") + charge() + sql("UPDATE orders"),
+        ["POST /charges", "UPDATE orders"],
+    ),
+    "a lock after a lock": (
+        transaction("SELECT a FOR-UPDATE", "SELECT b FOR-UPDATE"),
+        ["SELECT b FOR-UPDATE", "COMMIT"],
+    ),
+    "a write after a write": (transaction("UPDATE a", "UPDATE b"), ["UPDATE b"]),
+    "not each insert of a transaction": (transaction("SELECT a", "INSERT b", "INSERT c", "INSERT d"), ["INSERT b"]),
+    "an overwrite before other writes": (
+        sql("SELECT stock") + sql("INSERT a") + sql("INSERT b") + sql("UPDATE stock"),
+        ["INSERT a", "UPDATE stock", "INSERT b"],
+    ),
+    "a single write": (sql("UPDATE stock"), ["UPDATE stock"]),
+    "no write": (sql("SELECT stock"), []),
+}
+
+
+@pytest.mark.parametrize(("messages", "labels"), HOLDS.values(), ids=HOLDS)
+def test_race_holds_what_may_rely_on_an_earlier_read_or_lock(messages, labels):
+    plan = plan_of(request(messages))
+    assert places(plan, "race (twice), held") == labels
+    assert places(plan, "race (two-users), held") == labels[:2]
+
+
+@pytest.mark.parametrize("is_idempotent", [True, False])
+def test_request_with_several_outcomes_is_sent_twice_only_if_that_must_change_nothing(is_idempotent):
+    plan = plan_of(request(SELL, has_outcomes=True, is_idempotent=is_idempotent))
+    assert bool(places(plan, "race (twice), held")) == is_idempotent
+
+
+def test_race_on_a_shared_connection_falls_back_to_the_answer_of_the_read():
+    race = next(trial for trial in plan_of(request(SELL)) if "race" in trial.fault)
+    assert places([race.fallback], "race (twice), held") == ["answer to SELECT stock"]
+    assert race.fallback.covers == race.covers != ""
+
+
+def neighbours(first, second, why_not="", **fields):
+    return plan_of(request(first, neighbours={"cancel": why_not}), request(second, name="cancel", **fields))
+
+
+def test_neighbours_are_raced_with_each_of_them_held():
+    plan = neighbours(SELL, sql("SELECT stock") + sql("DELETE stock"))
+    assert places(plan, "race with cancel, held") == ["UPDATE stock"]
+    assert places(plan, "race with pay, held") == ["DELETE stock"]
+    pairs = [(each.fault["request"], each.fault["with"], each.fault["race"]) for each in plan if "with" in each.fault]
+    assert pairs == [("pay", "cancel", "together"), ("cancel", "pay", "together")]
+
+
+def test_of_several_like_buyers_the_last_that_succeeds_is_raced_with_the_first_that_is_refused():
+    plan = plan_of(
+        request(SELL, name="buy", neighbours={"buy #2": "", "buy #3": ""}),
+        request(SELL, name="buy #2", neighbours={"buy #3": ""}),
+        request(sql("SELECT stock"), name="buy #3"),
+    )
+    assert ("buy #2", "buy #3") in {(trial.fault["request"], trial.fault.get("with")) for trial in plan}
+
+
+def test_neighbours_that_cannot_overlap_are_not_raced():
+    assert not any("with" in trial.fault for trial in neighbours(SELL, SELL, "it needs the answer"))
+
+
+def test_read_that_fills_a_cache_is_held_before_that():
+    fill = sql("SELECT stock") + ask("SET cache", dest="queue", commits=True, writes=["cache"])
+    assert places(neighbours(SELL, fill, is_safe=True), "race with pay, held") == ["SET cache"]
+
+
+def test_request_that_is_usually_refused_is_held_at_what_it_writes_if_it_comes_first():
+    plan = neighbours(SELL, sql("SELECT stock"), messages_if_first=sql("SELECT stock") + sql("DELETE stock"))
+    assert places(plan, "race with pay, held") == ["DELETE stock"]
+
+
+def test_creation_against_its_first_use_gets_one_trial_at_the_end():
+    plan = neighbours(sql("INSERT stock"), SELL)
+    assert [trial for trial in plan if "with" in trial.fault] == plan[-1:]
+
+
+# The whole plan.
+
+
+def test_same_request_in_a_later_step_gets_no_trials_unless_it_does_something_else():
+    def tested(later):
+        return {trial.fault["request"] for trial in plan_of(request(SELL), later)}
+
+    again = request(SELL)
+    again.name = "pay #2"
+    assert tested(again) == {"pay"}
+    again.messages += charge()
+    assert tested(again) == {"pay", "pay #2"}
+
+
+def test_refused_request_gets_faults_only_from_where_it_differs_from_a_success():
+    start = sql("INSERT orders")
+    done, refused = request(start, charge(), status="201"), request(start, sql("UPDATE orders"), status="409")
+    refused.name, refused.messages[0] = "pay #2", done.messages[0]
+    plan = [trial for trial in plan_of(done, refused) if trial.fault["request"] == "pay #2"]
+    assert places(plan, "reset") == ["answer to UPDATE orders", "UPDATE orders"]
+
+
+@pytest.mark.parametrize(("label", "is_shared"), [("UPDATE stock", False), ("SELECT stock", True)])
+def test_table_on_another_server_is_shared_only_if_it_may_be_a_replica(label, is_shared):
+    assert request(SELL).shares_data_with(request(sql(label, dest="other"))) == is_shared
+
+
+def test_search_that_is_cut_short_has_tried_each_request_and_each_kind():
+    first = plan_of(request(ORDER, charge()), request(SELL, name="other"))[:8]
+    assert {trial.fault["request"] for trial in first} == {"pay", "other"}
+    assert {trial.fault["kind"] for trial in first} == {"reset", "delay", "crash", "status"}
+
+
+def test_long_transaction_needs_no_more_trials_than_a_short_one():
+    def size(tables):
+        return len(
+            plan_of(request(transaction(*(f"{verb} t{n}" for n in range(tables) for verb in ("SELECT", "UPDATE")))))
+        )
+
+    assert size(100) == size(5) < 20
+
+
+def test_pass_needs_a_trial_of_each_commit_and_of_each_race_with_itself():
+    assert {trial.covers for trial in plan_of(request(ORDER))} == {
+        "",
+        "pay, api -> db: COMMIT",
+        "pay, twice",
+        "pay, two-users",
+    }
+
+
+def test_thorough_adds_every_other_message_and_repeats_nothing():
+    warm_up = warm_up_of(request(*(sql("SELECT a", nth=nth) for nth in (1, 2, 3)), ORDER))
+    plan = default_plan(warm_up, warm_up.requests)
+    plan += thorough_additions(warm_up, warm_up.requests, plan, max_occurrences=2)
+    assert len({trial.name for trial in plan}) == len(plan)
+    assert {"UPDATE stock", "answer to BEGIN", "SELECT a #2"} <= set(places(plan, "reset"))
+    assert "SELECT a #3" not in places(plan, "reset")
+    assert "UPDATE stock" not in places(plan, "crash of api")  # The same as at the COMMIT.
+    assert places(plan, "half-open") == places(plan, "outage of db") == ["answer to COMMIT"]
+
+
+def test_no_request_gives_no_plan():
+    assert default_plan(warm_up_of(request(ORDER)), []) == []

@@ -1,0 +1,41 @@
+"""A further instance shortens its warm-up with the lessons of the first, but only if it behaves like that one."""
+
+from pathlib import Path
+from queue import SimpleQueue
+
+import pytest
+
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.applications.execution.warm_up import Lessons
+from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.search.instance import Finish, Learn, Up
+from chaosctl.applications.search.instances import Ended, LocalInstance, job_for
+from tests.applications.search.till import write_till
+
+pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
+
+
+def warm_up(known, poll):
+    """Return the judge of a new instance, and its lessons."""
+    write_till(POLL=poll)
+    reports = SimpleQueue()
+    instance = LocalInstance(job_for(Path("till.toml"), [], task="trials", name="till", results="results"), reports.put)
+    instance.send(Learn(known))
+    instance.send(Finish())
+    while not isinstance(report := reports.get(), Ended):
+        if isinstance(report, Up):
+            lessons = report.lessons
+    assert not report.failure
+    return judge_trials(read_run(Path(report.folder)).recording, [])[0], lessons
+
+
+def test_lessons_replace_no_sample_and_count_only_where_the_idle_application_does_the_same():
+    first, lessons = warm_up(Lessons(), "/rates")
+    lessons.idle.polled.append("only-in-the-lessons")
+
+    for poll, polled in {"/rates": ["only-in-the-lessons"], "/news": []}.items():
+        other, _ = warm_up(lessons, poll)
+        assert other.warm_up.polled == polled
+        assert other.warm_up.polls == first.warm_up.polls
+        assert other.warm_up.requests == first.warm_up.requests
+        assert [each.requests for each in other.samples] == [each.requests for each in first.samples]

@@ -1,0 +1,203 @@
+"""The search ends, and counts each trial once, however its instances fail. These are fakes, which a seed drives."""
+
+import random
+import threading
+from collections import deque
+from types import SimpleNamespace
+
+import pytest
+
+from chaosctl.applications.oracle.causes import Cause, Suspect
+from chaosctl.applications.oracle.judge import Judgement
+from chaosctl.applications.oracle.symptoms import Symptom
+from chaosctl.applications.records.exploration import PlannedTrial, Search
+from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
+from chaosctl.applications.search import search
+from chaosctl.applications.search.instance import Done, Failed, Finish, Job, Up, Waiting
+from chaosctl.applications.search.instances import Ended
+from chaosctl.applications.search.resume import changes_between
+from chaosctl.applications.search.sharing import Shares
+from chaosctl.search.explore import ExploreOptions
+from chaosctl.support.errors import RunError
+
+PLAN = [PlannedTrial(name=f"t{n}", fault={"request": "r", "kind": "crash" if n % 3 else "reset"}) for n in range(20)]
+BUGS = {"t2", "t19"}
+MAX_TURNS = 3000
+
+
+class FakeInstance:
+    def __init__(self, cluster, listener):
+        self.cluster, self.listener, self.folder = cluster, listener, f"runs/{len(cluster.instances)}"
+        self.steps = deque([Waiting("starting"), Up(0), Up(0, WarmUp())])
+        self.has_thread = self.has_ended = self.had_company = False
+        self.trials = []
+
+    def send(self, order):
+        self.steps.append(order)
+
+    def interrupt(self):
+        self.end()
+
+    def end(self, failure=None, *, is_killed=False):
+        if not self.has_ended:
+            self.has_ended = True
+            self.listener(Ended(failure, is_killed, self.folder if self.has_thread else ""))
+
+    def step(self):
+        chance = self.cluster.chance
+        if chance.random() < self.cluster.failure_rate:
+            return self.end(chance.choice([Failed("it broke."), None]), is_killed=chance.random() < 0.5)
+        if not self.steps:
+            return None
+        if isinstance(step := self.steps.popleft(), Finish):
+            return self.end()
+        if isinstance(step, Waiting | Up):
+            return self.listener(step)
+        self.trials.append(step.name)
+        is_broken = chance.random() < self.cluster.wreck_rate
+        if step.name == self.cluster.sharing_trial:
+            self.listener(Shares(file="file", why_not_twice=self.cluster.why_not_twice, within_s=0))
+        self.steps += [Finish()] * is_broken
+        return self.listener(Done(suspect=suspect_in(step.name), is_serialized=False, is_broken=is_broken))
+
+
+def suspect_in(name):
+    symptom, cause = Symptom(kind="lost", title="Lost."), Cause(name)
+    return Suspect(name=name, request="r", fault={}, symptom=symptom, cause=cause, key=cause) if name in BUGS else None
+
+
+class FakeDisk:
+    """The `SavedSearch`. Each recording has the trials that its instance has reported."""
+
+    def __init__(self):
+        self.record, self.folder = Search(experiment="fake"), None
+
+    def claim(self, folder):
+        self.folder = folder
+
+    def note_warm_up(self, _warm_up):
+        pass
+
+    def save(self, record):
+        pass
+
+    def read_trials(self, run):
+        return WarmUp(), {name: Judgement(Trial(name=name, requests=["r"]), [], []) for name in run.trials}
+
+
+class FakeCluster:
+    """It is also the `Progress`: each turn of the search lets the instances take a step."""
+
+    def __init__(self, seed):
+        self.chance = chance = random.Random(seed)
+        self.threads, self.failure_rate = chance.choice([1, 2, 4]), chance.choice([0, 0, 0.01, 0.05, 0.5])
+        self.wreck_rate, self.sharing_trial = chance.choice([0, 0.1, 1]), chance.choice(["", "", "t2", "t19"])
+        self.why_not_twice = chance.choice(["", "all would share a file"])
+        self.instances, self.turns = [], 0
+        self.interruption, self.interrupted_turn = threading.Event(), chance.randrange(60)
+
+    def start(self, _job, listener):
+        self.instances.append(FakeInstance(self, listener))
+        return self.instances[-1]
+
+    def say(self, _text):
+        pass
+
+    def show(self, _text):
+        self.turns += 1
+        assert self.turns < MAX_TURNS, "the search does not end"
+        if self.turns == self.interrupted_turn:
+            self.interruption.set()
+        running = [each for each in self.instances if not each.has_ended][: self.threads]
+        for instance in running:
+            instance.has_thread = True
+            instance.had_company |= len(running) > 1
+            if self.chance.random() < 0.7:
+                instance.step()
+
+
+@pytest.fixture(autouse=True)
+def _fake_plan(monkeypatch):
+    monkeypatch.setattr(search, "default_plan", lambda *_: list(PLAN))
+    monkeypatch.setattr(search, "thorough_additions", lambda *_: [])
+    monkeypatch.setattr(search, "open_suspect", lambda judgement, *_: suspect_in(judgement.trial.name))
+    monkeypatch.setattr(search, "TURN_S", 0)
+
+
+def run_search(cluster, disk, interruption=None, **options):
+    experiment = SimpleNamespace(name="fake", expect=SimpleNamespace(accept={}))
+    job = Job(task="trials", files=[], digest="")
+    searcher = search.Searcher(job, experiment, ExploreOptions(**options), cluster, cluster, saved=disk)
+    try:
+        searcher.run(interruption or threading.Event())
+    except RunError:
+        assert cluster.failure_rate
+    assert all(each.has_ended for each in cluster.instances)
+
+
+def counted(cluster, disk, *, repeats=False):
+    """Return the name of each trial that counts, with its instance."""
+    runs = [run for run in disk.record.runs if run.repeats == repeats]
+    return [(name, cluster.instances[int(disk.folder.joinpath(*run.path).name)]) for run in runs for name in run.trials]
+
+
+@pytest.mark.parametrize(("workers", "limit"), [(1, None), (2, None), (4, None), (3, 12)])
+def test_a_search_ends_and_counts_each_trial_once(workers, limit):
+    for seed in range(25):
+        cluster, disk = FakeCluster(seed), FakeDisk()
+        run_search(cluster, disk, workers=workers, limit=limit)
+        trials, repeated = counted(cluster, disk), counted(cluster, disk, repeats=True)
+        assert len(dict(trials)) == len(trials) <= (limit or len(PLAN)), seed
+        alone = repeated + trials if cluster.why_not_twice else repeated
+        assert not any(instance.had_company for name, instance in alone if name == cluster.sharing_trial), seed
+        if not cluster.failure_rate:
+            assert len(trials) == (limit or len(PLAN)), seed
+            assert dict(repeated).keys() == BUGS & dict(trials).keys(), seed
+        if not cluster.sharing_trial:
+            assert sum(len(each.trials) for each in cluster.instances) == len(trials + repeated), seed
+
+
+@pytest.mark.parametrize("workers", [1, 3])
+def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(workers):
+    for seed in range(15):
+        cluster, disk = FakeCluster(seed), FakeDisk()
+        cluster.failure_rate, cluster.sharing_trial = 0, ""
+        run_search(cluster, disk, cluster.interruption, workers=workers)
+        before = len(counted(cluster, disk))
+        run_search(cluster, disk, workers=workers, limit=2)
+        assert len(counted(cluster, disk)) == min(before + 2, len(PLAN)), seed
+        run_search(cluster, disk, workers=workers)
+        ran = [name for each in cluster.instances for name in each.trials]
+        assert sorted(ran) == sorted([*(trial.name for trial in PLAN), *BUGS]), seed
+        assert not disk.record.is_interrupted
+
+
+def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
+    monkeypatch.setattr(search, "OVERTIME_S", 0)
+    monkeypatch.setattr(FakeInstance, "send", lambda *_: None)
+    cluster, disk = FakeCluster(0), FakeDisk()
+    cluster.failure_rate = 0
+    run_search(cluster, disk, workers=1, seconds=0)
+    assert disk.record.why_stopped == "--time was over"
+
+
+def test_a_long_search_ends_with_its_first_confirmed_bug_and_can_be_resumed(monkeypatch):
+    monkeypatch.setattr(search, "LAST_MINUTE", 0)
+    cluster, disk = FakeCluster(0), FakeDisk()
+    cluster.threads, cluster.failure_rate, cluster.wreck_rate, cluster.sharing_trial = 4, 0, 0, ""
+    run_search(cluster, disk, workers=2)
+    assert [name for name, _ in counted(cluster, disk, repeats=True)] == ["t2"]
+    assert "a bug was confirmed" in disk.record.why_stopped
+    run_search(cluster, disk, workers=2)
+    assert len(counted(cluster, disk)) == len(PLAN)
+
+
+def test_other_commits_are_a_changed_plan_but_the_noise_of_a_warm_up_is_not():
+    def warm_up(*labels, pause_s=0.0, is_async=False):
+        commits = [UsualMessage(source="api", dest="db", label=label, commits=True) for label in labels]
+        return WarmUp(requests=[KnownRequest(name="pay", messages=commits, is_async=is_async)], work_pause_s=pause_s)
+
+    old = warm_up("INSERT orders", "INSERT feed")
+    assert not list(changes_between(old, warm_up("INSERT feed", "SET cache", "INSERT orders", pause_s=1)))
+    assert not list(changes_between(old, warm_up("INSERT orders", is_async=True)))
+    assert list(changes_between(old, warm_up("INSERT orders"))) == ["pay no longer has api -> db: INSERT feed"]
