@@ -29,9 +29,9 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.exploration import ApplicationExploration
 from chaosctl.applications.records.trials import TrialEnded
-from chaosctl.services.linux.process_tree import descendants
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.process_tree import descendants
 from chaosctl.support.units import NS_PER_S
 
 SHOP = Path(__file__).parents[1] / "examples" / "shop"

@@ -25,7 +25,6 @@ from benchmarks.rows import Row, Size
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Network
-from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
@@ -34,6 +33,7 @@ from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import Run
 from chaosctl.services.linux.tcp_pipe import Endpoint
 from chaosctl.services.linux.tcp_proxy import HOST, Forwarder
+from chaosctl.services.requests.traffic import Traffic
 from chaosctl.services.traffic.ids import MAX_FOLLOWED_IDS
 
 if TYPE_CHECKING:

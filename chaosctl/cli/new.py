@@ -9,13 +9,13 @@ from typing import Annotated
 import typer
 
 from chaosctl.cli.output import print_json
-from chaosctl.experiment.compose.project import find_compose_files
-from chaosctl.experiment.compose.starter import STARTER_ADVICE, compose_starter
 from chaosctl.experiment.starter import EXAMPLES, starter
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.schema import schema
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import catalogue, load_workload
+from chaosctl.services.compose.project import find_compose_files
+from chaosctl.services.compose.starter import STARTER_ADVICE, compose_starter
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import safe_name, shell_argument

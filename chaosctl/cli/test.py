@@ -20,10 +20,10 @@ from chaosctl.cli.run import recorded_command
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text
-from chaosctl.experiment.services.defaults import CAS_SHARE
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of
+from chaosctl.services.experiment.defaults import CAS_SHARE
 from chaosctl.support.errors import BadInput, ExitCode
 
 

@@ -9,14 +9,14 @@ import typer
 
 from chaosctl.cli.options import Experiments, Overrides
 from chaosctl.cli.output import print_json
-from chaosctl.experiment.compose.project import is_compose_file
 from chaosctl.experiment.drawing import draw_schedule, glyphs_for
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.services.connections import unread_store_warnings
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.runner.catalogue import catalogue, pattern_of
+from chaosctl.services.compose.project import is_compose_file
+from chaosctl.services.experiment.connections import unread_store_warnings
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.text import plural

@@ -16,14 +16,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.compose.project import is_compose_file
-from chaosctl.experiment.compose.services import add_compose_services
-from chaosctl.experiment.compose.starter import read_experiment_file
-from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.placement import with_service_names
-from chaosctl.experiment.services.short_form import expand_short_form
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
@@ -31,9 +26,7 @@ from chaosctl.experiment.toml.parsing import decode, parse
 from chaosctl.experiment.toml.positions import locate, path_text
 from chaosctl.experiment.toml.tables import TableBuilder
 from chaosctl.experiment.trial_file import find_application, with_application
-from chaosctl.experiment.validation.effects import check_application
 from chaosctl.experiment.validation.faults import check_faults, check_when
-from chaosctl.experiment.validation.files import read_templates
 from chaosctl.experiment.validation.options import check_options, duration_options
 from chaosctl.experiment.validation.regions import check_regions
 from chaosctl.experiment.validation.scope import Scope, Selection, UnknownScope
@@ -47,6 +40,13 @@ from chaosctl.experiment.validation.tables import (
 from chaosctl.experiment.validation.thresholds import convert_thresholds
 from chaosctl.experiment.values import TomlTable, toml_text
 from chaosctl.experiment.variables import fill_plain_variables
+from chaosctl.services.compose.project import is_compose_file
+from chaosctl.services.compose.services import add_compose_services
+from chaosctl.services.compose.starter import read_experiment_file
+from chaosctl.services.experiment.literal_secrets import hide_secrets
+from chaosctl.services.experiment.short_form import expand_short_form
+from chaosctl.services.experiment.validation.effects import check_application
+from chaosctl.services.experiment.validation.files import read_templates
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import safe_name
 

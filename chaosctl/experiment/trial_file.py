@@ -17,15 +17,15 @@ still works after a fix that adds a service.
 from collections.abc import Sequence
 from pathlib import Path
 
-from chaosctl.experiment.compose.services import absolute_compose_files
-from chaosctl.experiment.compose.starter import read_experiment_file
-from chaosctl.experiment.services.short_form import expand_short_form, service_tables, write_short_form
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse
-from chaosctl.experiment.validation.effects import APPLICATION_KEYS
 from chaosctl.experiment.values import TomlTable, toml_assignments
 from chaosctl.experiment.variables import fill_plain_variables
+from chaosctl.services.compose.services import absolute_compose_files
+from chaosctl.services.compose.starter import read_experiment_file
+from chaosctl.services.experiment.short_form import expand_short_form, service_tables, write_short_form
+from chaosctl.services.experiment.validation.effects import APPLICATION_KEYS
 from chaosctl.support.masking import expand
 from chaosctl.support.text import safe_name
 from chaosctl.support.user_code import is_user_file

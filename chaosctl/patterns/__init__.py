@@ -11,7 +11,7 @@ from chaosctl.support.user_code import activate_file, is_user_file
 if TYPE_CHECKING:
     from chaosctl.node.pattern import Pattern
 
-GROUPS = ("elections", "consensus", "transactions", "replication", "applications")
+GROUPS = ("elections", "consensus", "transactions", "replication", "composite")
 """The folders of this package, in the order in which `chaosctl list` shows them."""
 
 PATTERNS: dict[str, str] = {

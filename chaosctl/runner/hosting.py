@@ -56,9 +56,9 @@ def host_on_processes(
     main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, queue: TrialQueue | None
 ) -> None:
     """Run `main` on real processes and update `status`. No process outlives the call."""
-    from chaosctl.runner.application.logs import quoting_logs
     from chaosctl.runner.runtimes.processes import Processes
     from chaosctl.runner.runtimes.supervisor import Supervisor, remove_data
+    from chaosctl.services.requests.logs import quoting_logs
 
     garbage_collector.set_threshold(garbage_collector.THRESHOLD)
     interrupts = _Interrupts(status)

@@ -17,17 +17,17 @@ from typing import ClassVar
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.applications.records.exploration import Search
-from chaosctl.experiment.compose.starter import read_experiment_file
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import ExpectTable, Experiment
-from chaosctl.experiment.services.short_form import written_path
-from chaosctl.experiment.services.workloads import INTERFACES
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.parsing import decode, parse
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.experiment.values import toml_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.recording.trust import untrusted_files
+from chaosctl.services.compose.starter import read_experiment_file
+from chaosctl.services.experiment.short_form import written_path
+from chaosctl.services.experiment.workloads import INTERFACES
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import UserCode, is_user_file

@@ -25,7 +25,7 @@ PRINTED_BY = COMMAND_FILES | {
     "analysis/importing/inference.py": "check",
     "analysis/importing/data_types.py": "check",
     "cli/topics.py": "compare",  # Its options are parts of `compare` commands.
-    "experiment/compose/services.py": "run validate sweep explore compare",
+    "services/compose/services.py": "run validate sweep explore compare",
     "experiment/toml/diagnostics.py": "run validate sweep explore compare",
     "experiment/toml/overrides.py": "run validate sweep explore compare",
     "experiment/maelstrom.py": "test",
@@ -44,7 +44,7 @@ PRINTED_BY = COMMAND_FILES | {
 """The commands that print the messages of a file or folder. Any command may print the others."""
 
 FILES_WITH_FOREIGN_OPTIONS = (
-    "experiment/compose/starter.py",
+    "services/compose/starter.py",
     "experiment/starter.py",
     "services/",
     "pytest_plugin.py",

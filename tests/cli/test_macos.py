@@ -19,7 +19,7 @@ HALF_OPEN = '{kind = "half-open", at = "0.1s", duration = "0.1s"}'
 
 FIND_ORPHAN = """
 import os, subprocess, sys
-from chaosctl.services.linux.process_tree import adopt_orphans, descendants, parent_of
+from chaosctl.support.process_tree import adopt_orphans, descendants, parent_of
 adopt_orphans()
 daemon = "import os, time; pid = os.fork(); print(pid) if pid else (os.close(1), time.sleep(1000))"
 pid = int(subprocess.check_output([sys.executable, "-c", daemon], {options}))

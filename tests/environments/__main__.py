@@ -17,8 +17,8 @@ from pathlib import Path
 
 from uv import find_uv_bin
 
-from chaosctl.services.linux.process_tree import kill_and_clear
 from chaosctl.services.servers.system import load_system
+from chaosctl.support.process_tree import kill_and_clear
 from scripts.write_tables import save_files
 from tests.cli.doc_commands import DocCommand, find_commands
 from tests.environments.confine import CONFINE, why_not_confinable

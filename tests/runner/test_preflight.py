@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from chaosctl.analysis.history.records import Operation
-from chaosctl.runner.preflight import WorkloadPreflight
+from chaosctl.services.deployment.preflight import WorkloadPreflight
 from tests.conftest import plan_of
 
 EXPERIMENT = """

@@ -7,8 +7,8 @@ any late work. What is left then is *in doubt*, and we roll it back, so that it 
 
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.records.trials import InDoubt, Trial, WarmUp
-from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.waiting import Unfinished, wait_for_work
+from chaosctl.services.requests.application import Application
+from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.services.servers.queries import BranchesQuery
 from chaosctl.services.traffic.labels import BRANCH_COMMITS, prepares_branch
 from chaosctl.support.units import NS_PER_S, to_ns

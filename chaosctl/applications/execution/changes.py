@@ -23,7 +23,7 @@ from chaosctl.applications.oracle.rows import CALL_LABEL, NEW_ROW, Flattener, Ro
 from chaosctl.applications.oracle.views import LONG_STEP_S
 from chaosctl.applications.records.trials import Cell, Change, Moment
 from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage
-from chaosctl.runner.application.application import Application
+from chaosctl.services.requests.application import Application
 from chaosctl.services.servers.queries import TablesQuery
 from chaosctl.services.servers.tables import TableRows, TablesReading
 from chaosctl.services.traffic.labels import UNREAD_REQUEST, AnswerKind, mask_name

@@ -17,12 +17,12 @@ import trio
 from chaosctl.applications.records.trials import CLIENTS
 from chaosctl.experiment.model import SystemTable
 from chaosctl.faults.network.labelled import LabelledMessage, common_label, has_label
-from chaosctl.runner.application.relay import Relay, Reply
-from chaosctl.runner.application.scenario import Request
-from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
+from chaosctl.services.requests.relay import Relay, Reply
+from chaosctl.services.requests.scenario import Request
+from chaosctl.services.requests.traffic import Traffic
 from chaosctl.services.traffic.labels import asked_label
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 

@@ -49,16 +49,16 @@ from chaosctl.applications.records.trials import (
     WarmUp,
 )
 from chaosctl.experiment.model import FaultTable, Race
-from chaosctl.experiment.services.default_plan import OUTAGE_S
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Reset
 from chaosctl.faults.node_faults import Pause
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
-from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.logs import LOG_DELAY_S
 from chaosctl.runner.recovery import Recovery
+from chaosctl.services.experiment.default_plan import OUTAGE_S
+from chaosctl.services.requests.application import Application
+from chaosctl.services.requests.logs import LOG_DELAY_S
 from chaosctl.support.units import NS_PER_S
 
 STUCK = "stuck"

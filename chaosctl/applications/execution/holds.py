@@ -19,7 +19,7 @@ from chaosctl.applications.execution.playback import Step
 from chaosctl.applications.execution.samples import MIN_WORK_PAUSE_NS, Sampler
 from chaosctl.applications.records.trials import CLIENTS, KnownLock, Trial, UsualMessage
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.runner.application.relay import Reply
+from chaosctl.services.requests.relay import Reply
 from chaosctl.services.traffic.labels import BRANCH_ENDS, AnswerKind
 from chaosctl.support.units import NS_PER_S, to_ns
 

@@ -17,9 +17,9 @@ from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, TracedId, T
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
-from chaosctl.runner.application.relay import Reply
-from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.workloads.clients import BACKOFF_NS
+from chaosctl.services.requests.relay import Reply
+from chaosctl.services.requests.scenario import Request
 from chaosctl.support.units import NS_PER_MS
 
 MAX_RETRIES = 4

@@ -25,7 +25,7 @@ from chaosctl.applications.execution.samples import AFTERMATH_NS, Sampler
 from chaosctl.applications.oracle.causes import suspect_of
 from chaosctl.applications.oracle.normal import is_among
 from chaosctl.applications.oracle.symptoms import Symptom
-from chaosctl.runner.application.waiting import Unfinished, wait_for_work
+from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.support.units import NS_PER_S, to_ns
 
 UNDECLARED_SETTLE_FACTOR = 3

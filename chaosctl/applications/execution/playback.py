@@ -16,8 +16,8 @@ from chaosctl.applications.execution.client import MessageKind, TrialClient
 from chaosctl.applications.execution.prediction import Template, Transcript, Unpredictable
 from chaosctl.experiment.model import WorkloadTable
 from chaosctl.faults.network.labelled import common_label, has_label
-from chaosctl.runner.application.relay import Reply
-from chaosctl.runner.application.scenario import MAX_REQUESTS, Copy, Request
+from chaosctl.services.requests.relay import Reply
+from chaosctl.services.requests.scenario import MAX_REQUESTS, Copy, Request
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 TOGETHER_NS = 30 * NS_PER_MS

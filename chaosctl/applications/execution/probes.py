@@ -13,9 +13,9 @@ from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.execution.samples import Sampler
 from chaosctl.applications.oracle.judge import Judge
 from chaosctl.applications.records.trials import Outage, Trial
-from chaosctl.runner.application.waiting import Unfinished, wait_for_work
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.workloads.clients import BACKOFF_NS
+from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 
 
 def needs_probes(trial: Trial, judge: Judge) -> bool:

@@ -24,11 +24,11 @@ from chaosctl.applications.oracle.undone import effects_in
 from chaosctl.applications.records.trials import Answer, Change, Sample, Sampled, WarmUp
 from chaosctl.experiment.model import Race
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.runner.application.application import Application
-from chaosctl.runner.application.queries import Backlog
-from chaosctl.runner.application.relay import Reply
-from chaosctl.runner.application.scenario import Request
-from chaosctl.runner.application.waiting import Unfinished, wait_for_work
+from chaosctl.services.requests.application import Application
+from chaosctl.services.requests.queries import Backlog
+from chaosctl.services.requests.relay import Reply
+from chaosctl.services.requests.scenario import Request
+from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_MS
 

@@ -8,7 +8,7 @@ from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.records.stack_traces import stack_traces
 from chaosctl.applications.records.trials import StackTrace, Trial
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.runner.application.logs import LogMark
+from chaosctl.services.requests.logs import LogMark
 
 MAX_TRACES = 4
 """For the first attempt, and for all retries."""

@@ -25,8 +25,8 @@ from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.remedies import remedy_for
 from chaosctl.applications.oracle.symptoms import Harm, Symptom, SymptomKind
 from chaosctl.applications.records.trials import Trial, WarmUp, route_of
-from chaosctl.experiment.validation.effects import MISSING_REASON
 from chaosctl.experiment.values import toml_text
+from chaosctl.services.experiment.validation.effects import MISSING_REASON
 
 
 class Cause(msgspec.Struct, frozen=True):

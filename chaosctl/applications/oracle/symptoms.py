@@ -7,7 +7,6 @@ from typing import Literal, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.scenario_output import failed_assertion
 from chaosctl.applications.oracle.attempts import Between, endings_around, is_left_by_failure
 from chaosctl.applications.oracle.checks import Anomaly, Name
 from chaosctl.applications.oracle.differences import Difference, difference_at, differences_of, names_text
@@ -15,6 +14,7 @@ from chaosctl.applications.oracle.endings import Case, Ending, Fit
 from chaosctl.applications.oracle.holds import how_held
 from chaosctl.applications.oracle.takeovers import absence_details
 from chaosctl.applications.records.trials import TracedId, Trial
+from chaosctl.services.requests.scenario_output import failed_assertion
 
 LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
 DEADLINE_ADVICE = "It was still so when chaosctl stopped waiting. If the work may take longer, raise expect.deadline."

@@ -32,8 +32,8 @@ from chaosctl.applications.plan.holds import LongHold, long_holds
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp, route_of
 from chaosctl.experiment.model import TAKEOVER, Race
-from chaosctl.experiment.services.default_plan import BURST_RESETS, OUTAGE_S
 from chaosctl.experiment.values import duration_text
+from chaosctl.services.experiment.default_plan import BURST_RESETS, OUTAGE_S
 from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST, asked_label
 
 RESTART_AFTER = "10ms"

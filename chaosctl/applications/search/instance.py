@@ -49,10 +49,10 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plan, plan_of
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
-from chaosctl.services.linux.process_tree import signal_tree, signal_when_orphaned
 from chaosctl.support import progress
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError, MissingRequirement, RunError, require_real_processes
+from chaosctl.support.process_tree import signal_tree, signal_when_orphaned
 from chaosctl.support.registry import load as load_class
 
 MAX_LESSON_BYTES = 32_000

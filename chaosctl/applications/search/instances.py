@@ -28,10 +28,10 @@ from chaosctl.analysis.history.files.folder import LATEST_LINK, create_run_folde
 from chaosctl.applications.search.instance import PULSE_S, Failed, Job, Order, Report, Started, Waiting, file_digest
 from chaosctl.runner.runtimes.supervisor import EXIT_TIMEOUT_S
 from chaosctl.search.pool.dask import WORKER_TIMEOUT_S, connect
-from chaosctl.services.linux.process_tree import kill_and_clear
 from chaosctl.services.linux.programs import python_command
 from chaosctl.support import masking
 from chaosctl.support.errors import BadInput, RunError
+from chaosctl.support.process_tree import kill_and_clear
 
 POLL_S = 0.05
 PENDING_POLL_S = 0.5

@@ -25,10 +25,10 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.services.adapter.commands import ABSOLUTE_PATH
 from chaosctl.services.adapter.sqlite_files import written_since
 from chaosctl.services.linux.addresses import ephemeral_ports, is_reserved
-from chaosctl.services.linux.libc import birth_time_ns
-from chaosctl.services.linux.process_tree import descendants, open_files
 from chaosctl.services.linux.tcp_table import connections_of
+from chaosctl.support.libc import birth_time_ns
 from chaosctl.support.masking import expand, mask
+from chaosctl.support.process_tree import descendants, open_files
 
 MAX_SCANNED_FILES = 30_000
 """For each folder."""

@@ -18,7 +18,6 @@ import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable, SystemTable, is_client, means_clients
-from chaosctl.experiment.services.workloads import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -26,6 +25,7 @@ from chaosctl.experiment.topology import Topology
 from chaosctl.experiment.values import TomlTable
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern
+from chaosctl.services.experiment.workloads import DEFAULT_CHECKS
 
 MAELSTROM_SERVICES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
 """The key-value stores and the timestamp oracle that nodes can send messages to, as in Jepsen's Maelstrom."""

@@ -11,8 +11,8 @@ import sys
 import tempfile
 from contextlib import suppress
 
-from chaosctl.services.linux.process_tree import signal_group
 from chaosctl.support.masking import expand, mask_bytes
+from chaosctl.support.process_tree import signal_group
 
 MAX_OUTPUT_CHARS = 200
 """How much of a failed command's output is quoted."""

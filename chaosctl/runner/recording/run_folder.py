@@ -26,13 +26,13 @@ from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.origin import write_origin
 from chaosctl.analysis.history.files.recorder import Recorder
-from chaosctl.experiment.services.connections import transport_of
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.cluster.launch import data_directory
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.trust import trust
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.subjects.subject import RuntimeName
+from chaosctl.services.experiment.connections import transport_of
 from chaosctl.support.error_messages import cannot_write, converting_errors
 from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.support.text import printable

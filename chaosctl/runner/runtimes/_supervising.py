@@ -34,7 +34,9 @@ from chaosctl.node.host import SETTINGS_VARIABLE, Settings
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
-from chaosctl.services.linux.process_tree import (
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import BadInput, ChaosctlError
+from chaosctl.support.process_tree import (
     adopt_orphans,
     descendants,
     orphans_of,
@@ -42,8 +44,6 @@ from chaosctl.services.linux.process_tree import (
     signal_tree,
     signal_when_orphaned,
 )
-from chaosctl.support.error_messages import converting_errors
-from chaosctl.support.errors import BadInput, ChaosctlError
 
 READ_BYTES = 1 << 16
 

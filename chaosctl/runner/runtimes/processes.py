@@ -40,8 +40,8 @@ from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProb
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, read_excerpt
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Report, Start, Started, Supervisor
 from chaosctl.runner.runtimes.timers import Timers
-from chaosctl.services.linux.process_tree import descendants, is_waiting, signal_group, signal_tree
 from chaosctl.support.errors import RunError
+from chaosctl.support.process_tree import descendants, is_waiting, signal_group, signal_tree
 
 STARTUP_POLL_S = 0.02
 STARTUP_S_PER_NODE = 0.5

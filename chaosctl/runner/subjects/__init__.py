@@ -24,7 +24,8 @@ class SubjectClasses(NamedTuple):
 
 SUBJECTS: dict[str, SubjectClasses] = {
     "services": SubjectClasses(
-        "chaosctl.runner.subjects.services:ServicesSubject", "chaosctl.experiment.validation.services:ServicesScope"
+        "chaosctl.services.deployment.subject:ServicesSubject",
+        "chaosctl.services.experiment.validation.scope:ServicesScope",
     ),
     "pattern": SubjectClasses(
         "chaosctl.runner.subjects.pattern:PatternSubject", "chaosctl.experiment.validation.pattern:PatternScope"

@@ -6,7 +6,7 @@
     cas        [3, [8, 9]]     the same, or a failure unless key 3 holds 8
 
 A write that a crash has lost shows only if a client reads the key before the next write. So a run that injects one
-fault after another (runner/steps.py) protects some keys. With the keys 0 to 3:
+fault after another (services/deployment/steps.py) protects some keys. With the keys 0 to 3:
 
 - `last_writes` writes the keys 3, 2, 1 and 0 just before the crash.
 - `set_data_aside` then replaces the keys 2 and 3 with 4 and 5, so that no client overwrites them.

@@ -27,8 +27,8 @@ import psutil
 
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.connect_filter import Destination, answer, filter_this_thread, next_call
-from chaosctl.services.linux.process_tree import ancestor_variables, descendants
 from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
+from chaosctl.support.process_tree import ancestor_variables, descendants
 
 POLL_S = 0.3
 PROBE_TIMEOUT_S = 1.0

@@ -12,12 +12,12 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.experiment.model import Experiment, RequestTable, ServiceTable, SystemTable
-from chaosctl.experiment.services.connections import ports_of
 from chaosctl.services.adapter.commands import Command
 from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, ServerRecipe
 from chaosctl.services.adapter.guard import Boundary
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.program import OnceProgram, ProgramOptions
+from chaosctl.services.experiment.connections import ports_of
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.carrier import Carrier
 from chaosctl.services.servers.queries import MAX_QUERY_S

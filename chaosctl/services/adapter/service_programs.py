@@ -22,10 +22,10 @@ from typing import NoReturn
 
 from chaosctl.node.host import SETTINGS_VARIABLE
 from chaosctl.services.containers.container import AttachedContainer
-from chaosctl.services.linux.process_tree import adopt_orphans, descendants
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
+from chaosctl.support.process_tree import adopt_orphans, descendants
 
 Process = subprocess.Popen[bytes]
 

@@ -21,7 +21,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.experiment.compose.servers import Login
+from chaosctl.services.compose.servers import Login
 from chaosctl.services.containers import anchor
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table

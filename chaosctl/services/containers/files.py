@@ -21,7 +21,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
-from chaosctl.experiment.compose.project import Mount
+from chaosctl.services.compose.project import Mount
 from chaosctl.support.errors import RunError
 
 MAX_COPIED_BYTES = 2 * 1024**3

@@ -21,7 +21,7 @@ from pathlib import Path
 
 import trio
 
-from chaosctl.experiment.compose.project import COMMAND_PID_VARIABLE, ComposeProject, ComposeService, Settings
+from chaosctl.services.compose.project import COMMAND_PID_VARIABLE, ComposeProject, ComposeService, Settings
 from chaosctl.services.containers.cleanup import Owner
 from chaosctl.services.containers.engine import Engine, tags_of, with_last_lines
 from chaosctl.services.containers.isolation import IsolatedProject

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Mount, Settings
+from chaosctl.services.compose.project import ComposeProject, ComposeService, Mount, Settings
 from chaosctl.services.containers import anchor
 
 PROGRAM_KEYS = (

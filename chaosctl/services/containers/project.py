@@ -13,11 +13,11 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from chaosctl.experiment.compose.credentials import hide_project_secrets, store_secret
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Settings, read_project
-from chaosctl.experiment.compose.safety import why_unsafe
-from chaosctl.experiment.compose.servers import access_to, admin_login, data_folders
 from chaosctl.experiment.model import SystemTable
+from chaosctl.services.compose.credentials import hide_project_secrets, store_secret
+from chaosctl.services.compose.project import ComposeProject, ComposeService, Settings, read_project
+from chaosctl.services.compose.safety import why_unsafe
+from chaosctl.services.compose.servers import access_to, admin_login, data_folders
 from chaosctl.services.containers.cleanup import remove_labelled, this_owner
 from chaosctl.services.containers.container import Container
 from chaosctl.services.containers.engine import (

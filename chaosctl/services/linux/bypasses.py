@@ -14,9 +14,9 @@ import trio
 
 from chaosctl.services.linux.carrier import RootPids, Run
 from chaosctl.services.linux.loopback import Loopback
-from chaosctl.services.linux.process_tree import descendants
 from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_table import connections_of
+from chaosctl.support.process_tree import descendants
 
 POLL_S = 0.3
 MAX_POLL_S = 2.0

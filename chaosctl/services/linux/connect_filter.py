@@ -18,7 +18,7 @@ from functools import cache
 from typing import NamedTuple
 
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.libc import call_libc, libc
+from chaosctl.support.libc import call_libc, libc
 
 NUMBERS_BY_MACHINE = {"x86_64": (0xC000003E, 317, 42), "aarch64": (0xC00000B7, 277, 203)}
 """The architecture in linux/audit.h, and its numbers for seccomp(2) and connect(2)."""

@@ -21,10 +21,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.services.linux import devices
-from chaosctl.services.linux.capabilities import Capability, root_lacks
 from chaosctl.services.linux.devices import IFF_NOARP, IFF_UP
-from chaosctl.services.linux.libc import call_libc
 from chaosctl.services.linux.programs import python_command
+from chaosctl.support.capabilities import Capability, root_lacks
+from chaosctl.support.libc import call_libc
 
 # Flags of unshare(2) and setns(2).
 CLONE_NEWUSER = 0x10000000

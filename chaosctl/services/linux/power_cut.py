@@ -22,10 +22,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from chaosctl.services.linux.libc import call_libc
 from chaosctl.services.linux.programs import find_program, python_command
 from chaosctl.services.linux.shared_memory import remove_shared_memory
 from chaosctl.support.errors import MissingRequirement, pip_install_command
+from chaosctl.support.libc import call_libc
 
 BACKING_STORE_NAME = "disk"
 """The name of the backing store next to a data folder: an image file, or a folder for FUSE."""

@@ -10,7 +10,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from chaosctl.services.linux.libc import libc
+from chaosctl.support.libc import libc
 
 LOCK_FILE_PATTERNS = ("postmaster.pid", "*/postmaster.pid", "*/*/postmaster.pid")
 

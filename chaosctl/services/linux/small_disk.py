@@ -13,8 +13,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from chaosctl.services.linux.libc import call_libc
 from chaosctl.support.errors import RunError
+from chaosctl.support.libc import call_libc
 
 DISK_BYTES = 512 * 1024 * 1024
 """An upper bound. A tmpfs takes memory only for its content."""

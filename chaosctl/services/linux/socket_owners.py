@@ -20,12 +20,12 @@ import trio
 
 from chaosctl.services.linux import netlink
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.capabilities import access_to_process
 from chaosctl.services.linux.carrier import RootPids
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
-from chaosctl.services.linux.process_tree import descendants, parent_of
 from chaosctl.services.linux.tcp_table import connections_of
+from chaosctl.support.capabilities import access_to_process
+from chaosctl.support.process_tree import descendants, parent_of
 
 MAX_RECENT_PIDS = 100
 """Few processes open most connections, so those that did recently are searched first."""

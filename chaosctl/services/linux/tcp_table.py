@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import psutil
 
-from chaosctl.services.linux.capabilities import access_to_process
+from chaosctl.support.capabilities import access_to_process
 
 # States of a socket, from linux/tcp_states.h.
 ESTABLISHED = 1

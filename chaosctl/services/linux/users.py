@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from chaosctl.services.linux.capabilities import Capability, root_lacks
+from chaosctl.support.capabilities import Capability, root_lacks
 from chaosctl.support.errors import RunError
 
 if TYPE_CHECKING:

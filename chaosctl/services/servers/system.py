@@ -26,8 +26,8 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.messages import ErrorCode
+from chaosctl.services.compose.servers import Login
 from chaosctl.services.containers.container import Container
 from chaosctl.services.linux.addresses import Address, split_address
 from chaosctl.services.linux.programs import find_program, package_install_command, parse_version, program_version

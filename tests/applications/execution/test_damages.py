@@ -23,7 +23,7 @@ from tests.applications.execution import shop_of_all_types as shop
 from tests.applications.execution.damages import Keys, Tables
 from tests.applications.execution.test_scenarios import require
 from tests.conftest import IS_FULL
-from tests.runner.application.test_application import with_program
+from tests.services.requests.test_application import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.scaled, pytest.mark.timeout(900)]
 

@@ -19,7 +19,7 @@ import pytest
 
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
-from tests.runner.application.test_application import EXAMPLES, SHOP
+from tests.services.requests.test_application import EXAMPLES, SHOP
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 

@@ -9,7 +9,7 @@ import pytest
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.test_explore_application import run_chaosctl
 from tests.applications.execution.test_scenarios import require
-from tests.runner.application.test_application import EXAMPLES
+from tests.services.requests.test_application import EXAMPLES
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
 

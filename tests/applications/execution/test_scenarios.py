@@ -14,7 +14,7 @@ import pytest
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.test_explore_application import CHAOSCTL, explore, run_chaosctl
-from tests.runner.application.test_application import EXAMPLES, with_program
+from tests.services.requests.test_application import EXAMPLES, with_program
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]

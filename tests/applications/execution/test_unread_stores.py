@@ -10,7 +10,7 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.trials import Sampled, WarmedUp
 from tests.applications.execution.test_explore_application import explore, run_chaosctl
 from tests.applications.execution.test_scenarios import require
-from tests.runner.application.test_application import with_program
+from tests.services.requests.test_application import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 

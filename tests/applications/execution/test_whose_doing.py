@@ -13,7 +13,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import ExitCode, RunError
 from tests.applications.execution.test_holds import LATE_WRITE, copy_example, run_trial
 from tests.applications.execution.test_scenarios import require
-from tests.runner.application.test_application import with_program
+from tests.services.requests.test_application import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(600)]
 

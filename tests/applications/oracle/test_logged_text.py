@@ -5,8 +5,8 @@ import traceback
 
 import pytest
 
-from chaosctl.analysis.history.scenario_output import excerpt, failed_assertion
 from chaosctl.applications.records.stack_traces import stack_traces
+from chaosctl.services.requests.scenario_output import excerpt, failed_assertion
 
 PYTHON = """Traceback (most recent call last):
   File "/usr/lib/python3.11/threading.py", line 9, in run

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.services.linux.process_tree import parent_of
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.process_tree import parent_of
 from tests.applications.search.till import (
     CHAOSCTL,
     assert_is_whole,

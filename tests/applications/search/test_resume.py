@@ -13,8 +13,8 @@ import pytest
 
 from chaosctl.analysis.history.files.folder import EVENTS_FILE, HISTORY_FILE
 from chaosctl.applications.records.exploration import read_search
-from chaosctl.services.linux.process_tree import descendants, signal_tree
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.process_tree import descendants, signal_tree
 from tests.applications.search.till import (
     assert_is_whole,
     chaosctl,

@@ -8,10 +8,10 @@ import pytest
 
 from chaosctl.services.backends.launch import BackendServer, database_address
 from chaosctl.services.linux import programs
-from chaosctl.services.linux.process_tree import signal_tree
 from chaosctl.services.linux.shared_memory import remove_shared_memory
 from chaosctl.services.linux.short_paths import remove_short_path
 from chaosctl.services.servers.system import load_system
+from chaosctl.support.process_tree import signal_tree
 from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
 

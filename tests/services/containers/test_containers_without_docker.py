@@ -10,8 +10,8 @@ from unittest.mock import MagicMock, call
 import pytest
 import trio
 
-from chaosctl.experiment.compose.project import ComposeProject, ComposeService
 from chaosctl.experiment.model import ContainerTable, ServiceNames, ServiceTable, SystemTable
+from chaosctl.services.compose.project import ComposeProject, ComposeService
 from chaosctl.services.containers import project
 from chaosctl.services.containers.container import MAX_QUOTED_CHARS, AttachedContainer, Container
 from chaosctl.services.containers.engine import ContainerSignals

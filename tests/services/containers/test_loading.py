@@ -11,12 +11,12 @@ import yaml
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.experiment.compose.credentials import hide_project_secrets
-from chaosctl.experiment.compose.project import read_project
-from chaosctl.experiment.compose.servers import Login, access_to, kind_of
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.services.compose.credentials import hide_project_secrets
+from chaosctl.services.compose.project import read_project
+from chaosctl.services.compose.servers import Login, access_to, kind_of
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
 from tests.conftest import every_third

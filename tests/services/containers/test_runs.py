@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 
 from chaosctl.services.containers.engine import connect_to_engine
-from chaosctl.services.linux.process_tree import descendants
 from chaosctl.support.errors import ExitCode, MissingRequirement
+from chaosctl.support.process_tree import descendants
 from tests.services.containers.conftest import (
     CHAOSCTL,
     SHOP,

@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.linux, pytest.mark.processes, pytest.mark.thorough]
 SERVER = """
 import os, subprocess, sys
 from pathlib import Path
-from chaosctl.services.linux import process_tree, socket_owners, users
+from chaosctl.services.linux import socket_owners, users
+from chaosctl.support import process_tree
 
 data = Path("data").absolute()
 data.parent.chmod(0o700)

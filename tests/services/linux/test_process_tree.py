@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from chaosctl.services.linux.process_tree import descendants, is_waiting, signal_tree
+from chaosctl.support.process_tree import descendants, is_waiting, signal_tree
 from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
 

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from chaosctl.services.linux.capabilities import Capability, root_lacks
 from chaosctl.services.linux.users import current_user, run_as
+from chaosctl.support.capabilities import Capability, root_lacks
 
 pytestmark = [
     pytest.mark.linux,

@@ -17,9 +17,9 @@ from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load
-from chaosctl.experiment.services.connections import transport_of
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
+from chaosctl.services.experiment.connections import transport_of
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, MissingRequirement
@@ -113,7 +113,8 @@ def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
 @pytest.mark.linux
 def test_only_packet_faults_need_namespaces(monkeypatch):
     monkeypatch.setattr(
-        "chaosctl.runner.subjects.services.why_namespaces_are_forbidden", lambda: "Linux forbids it. Run: sudo sysctl"
+        "chaosctl.services.deployment.subject.why_namespaces_are_forbidden",
+        lambda: "Linux forbids it. Run: sudo sysctl",
     )
     store = EXAMPLES / "kvd" / "majority.toml"
     loss = 'faults=[{ kind = "loss" }]'

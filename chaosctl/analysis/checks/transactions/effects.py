@@ -9,7 +9,7 @@ effects it must have, and a *trace* counts the effects of one ID. For acknowledg
     c     1        2          violation
 
 A missing effect may only be late, because a job queue can retry work after minutes. So the runner waits at the end
-(runner/application/), and queries the effects and the *pending* work, such as the length of a queue. This check judges
+(services/requests/), and queries the effects and the *pending* work, such as the length of a queue. This check judges
 the last result of these queries, the *final reading*.
 
 A missing effect counts as lost if no work was pending, or if the experiment's deadline had passed. Otherwise it is only

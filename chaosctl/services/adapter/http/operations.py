@@ -6,7 +6,7 @@ With this, a client's read of the key 7 becomes `GET /kv/7`, and for the body `{
 that does not succeed raises Refused or Indeterminate, as `exchange.py` decides.
 
 An operation is one of a standard workload, such as this read, or the user's own, such as "order". A scenario's request
-counts as the user's own, but comes ready-made in a file (runner/application/relay.py).
+counts as the user's own, but comes ready-made in a file (services/requests/relay.py).
 """
 
 from abc import ABC, abstractmethod
@@ -18,7 +18,6 @@ from uuid import UUID
 
 import msgspec
 
-from chaosctl.experiment.services.placeholders import PlaceholderValues, placeholders
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, is_id, parse_body, suggest_path
@@ -26,6 +25,7 @@ from chaosctl.services.adapter.http.messages import RelayedRequest
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.preflight import Expectation, with_advice
 from chaosctl.services.adapter.http.session import HttpSession
+from chaosctl.services.experiment.placeholders import PlaceholderValues, placeholders
 from chaosctl.services.servers.system import READ_ONLY_OPERATIONS, VALUE_FIELDS, Indeterminate, Refused
 from chaosctl.support.text import as_sentence
 

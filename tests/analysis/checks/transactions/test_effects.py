@@ -14,7 +14,7 @@ from chaosctl.analysis.history.effects import Contract, FinalReading, Reading
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge_check
-from chaosctl.runner.application.application import FinalWait
+from chaosctl.services.requests.application import FinalWait
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 SECOND = 10**9

@@ -1,0 +1,68 @@
+"""Finds the service and the port that get the requests of a scenario: the *entry*.
+
+A Compose file does not say which port speaks HTTP, or which is the application's own. So chaosctl takes a port only if
+no other is plausible. Otherwise it asks, and lists the likeliest first.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from typing import NamedTuple, TypeVar
+
+from chaosctl.experiment.values import TomlTable
+from chaosctl.services.compose.project import ComposeService
+from chaosctl.services.compose.servers import SERVER_IMAGES, stores_data
+
+OTHER_PROTOCOL_PORTS = {22, 25, 443, 465, 587, 1025, 1433, 1883, 2181, 4222, 8443, 9092, 11211, 27017, 50051}
+OTHER_PROTOCOL_PORTS |= {image.port for image in SERVER_IMAGES.values()}
+"""Ports that speak no plain HTTP: those of mail, TLS, brokers and databases."""
+
+DEBUGGER_PORTS = {2345, 5005, 5678, 9229, 35729}
+"""Applications use these for HTTP too. Such a port is taken for a debugger's only beside another one."""
+
+Item = TypeVar("Item")
+
+
+class Choice(NamedTuple):
+    """A service with a value for its `ready`."""
+
+    service: str
+    ready: str
+
+
+def programs_among(tables: Mapping[str, TomlTable]) -> list[str]:
+    """Return the user's programs that keep running."""
+    return [name for name, table in tables.items() if not any(table.get(key) for key in ("kind", "once", "stub"))]
+
+
+def entry_choices(tables: Mapping[str, TomlTable], services: Mapping[str, ComposeService]) -> list[Choice]:
+    """Return the plausible entries, the likeliest first."""
+    names = [name for name in ranked_programs(tables, services) if http_addresses(services[name])]
+    names = _prefer(names, lambda name: bool(services[name].published_ports))
+    # Tools such as Adminer publish ports too, but the project does not build them.
+    names = _prefer(names, lambda name: "build" in services[name].settings)
+    return [Choice(name, address) for name in names for address in http_addresses(services[name])]
+
+
+def ranked_programs(tables: Mapping[str, TomlTable], services: Mapping[str, ComposeService]) -> list[str]:
+    """Return the programs that may be the entry. Where nothing else tells them apart, they keep the file's order."""
+    stores = {name for name, table in tables.items() if stores_data(services[name], table.get("kind"))}
+
+    def doubts(name: str) -> tuple[bool, bool]:
+        return "build" not in services[name].settings, stores.isdisjoint(tables[name]["container"]["uses"])
+
+    return sorted((name for name in programs_among(tables) if name not in stores), key=doubts)
+
+
+def http_addresses(service: ComposeService) -> list[str]:
+    """Return the possible values of `ready`. A port that the health check asks over HTTP is certain."""
+    check = " ".join(service.settings.get("healthcheck", {}).get("test", ()))
+    checked_ports = [int(port) for port in re.findall(r"http://(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d+)", check)]
+    ports = service.published_ports or service.exposed_ports or checked_ports
+    ports = [port for port in ports if port in checked_ports] or [
+        port for port in ports if port not in OTHER_PROTOCOL_PORTS
+    ]
+    return [f"http://{{listen:{port}}}" for port in _prefer(ports, lambda port: port not in DEBUGGER_PORTS)]
+
+
+def _prefer(items: list[Item], is_preferred: Callable[[Item], bool]) -> list[Item]:
+    return list(filter(is_preferred, items)) or items

@@ -1,0 +1,75 @@
+"""What the image of a service runs, as far as its Dockerfile and the engine tell without a build or a pull."""
+
+import json
+import re
+import subprocess
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from chaosctl.services.compose.project import ComposeService, Settings, read_small_file
+
+INSPECT_TIMEOUT_S = 10
+
+_VARIABLE = re.compile(r"\$\{?(\w+)(?::?-([^}]*))?\}?")
+_ASSIGNMENT = re.compile(r"""(\w+)[= ] *("[^"]*"|'[^']*'|\S*)""")
+
+
+class Image(NamedTuple):
+    """A published image, and what a Dockerfile puts on top of it."""
+
+    base: str
+    """Such as "docker.io/bitnami/redis:7"."""
+    command: tuple[str, ...] = ()
+    """The words of the Dockerfile's own CMD."""
+    environment: tuple[tuple[str, str], ...] = ()
+    """The Dockerfile's own ENV."""
+
+    @property
+    def name(self) -> str:
+        """The base without its registry, owner and tag: "redis"."""
+        return re.split("[:@]", self.base.rpartition("/")[2])[0]
+
+
+def image_of(service: ComposeService) -> Image:
+    build = service.settings.get("build")
+    if build is None:
+        return Image(service.settings.get("image", ""))
+    dockerfile = Path(build.get("context", ""), build.get("dockerfile", "Dockerfile"))
+    return _built_image(build.get("dockerfile_inline") or read_small_file(dockerfile), build)
+
+
+@cache
+def default_programs(image: str) -> list[str]:
+    """Return the first words of an image's ENTRYPOINT and CMD, or none if no engine has it."""
+    command = ["docker", "image", "inspect", "--format", "{{json .Config}}", "--", image]
+    with suppress(OSError, subprocess.SubprocessError, ValueError):
+        settings = json.loads(subprocess.check_output(command, stderr=subprocess.DEVNULL, timeout=INSPECT_TIMEOUT_S))
+        return [words[0] for key in ("Entrypoint", "Cmd") if (words := (settings or {}).get(key))]
+    return []
+
+
+def _built_image(dockerfile: str, build: Settings) -> Image:
+    """Follow the stages of a Dockerfile, and return the one that `build` asks for."""
+    arguments = {name: value for name, value in build.get("args", {}).items() if value is not None}
+
+    def value_of(variable: re.Match[str]) -> str:
+        return arguments.get(variable[1]) or variable[2] or ""
+
+    stages = {"": Image("")}
+    stage = ""
+    for instruction, raw_text in re.findall(r"(?m)^[ \t]*(\w+)[ \t]+(.*)", re.sub(r"\\\s*\n", " ", dockerfile)):
+        text = _VARIABLE.sub(value_of, raw_text)
+        assignments = {name: value.strip("\"'") for name, value in _ASSIGNMENT.findall(text)}
+        match instruction.upper(), [word for word in text.split() if not word.startswith("--")]:
+            case "ARG", _:
+                arguments |= {name: value for name, value in assignments.items() if name not in arguments}
+            case "FROM", [base, *alias]:
+                stage = alias[-1].lower() if alias else ""
+                stages[stage] = stages.get(base.lower(), Image(base))
+            case "CMD", _:
+                stages[stage] = stages[stage]._replace(command=tuple(re.findall(r"""[^\s"',\[\]]+""", text)))
+            case "ENV", _:
+                stages[stage] = stages[stage]._replace(environment=(*stages[stage].environment, *assignments.items()))
+    return stages.get(build.get("target", stage).lower(), Image(""))

@@ -1,0 +1,64 @@
+"""The router of services. It carries only what clients and adapters say to each other.
+
+Services reach each other through sockets. In an application, `Traffic` labels and logs that traffic, so this router
+hands it the messages of clients too. A fault can then wait for either kind.
+"""
+
+from functools import partial
+
+from chaosctl.faults.network.link import MessageInTransit
+from chaosctl.faults.network.network import RESET
+from chaosctl.runner.cluster.router import DropReason, Envelope, Header, Listener, Router
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.services.requests.traffic import Traffic
+
+
+class AdapterRouter(Router):
+    """Also measures how much time the adapter adds to each operation, so that latencies can leave it out."""
+
+    labeller: Traffic | None = None
+    """If it is set, it logs the messages of clients as it does those between services, and shows them to the faults."""
+
+    def label_with(self, traffic: Traffic) -> None:
+        """Call this before the faults are built, which ask for `has_labels`."""
+        self.labeller = traffic
+        self.has_labels = True
+
+    def connect(self, clients: Clients, listener: Listener) -> None:
+        super().connect(clients, listener)
+        if self.labeller is not None:
+            self.labeller.observers.append(listener.saw_labelled)
+
+    def new_message_id(self) -> int:
+        """Count a message between services, and return its id."""
+        self._journal.message_count += 1
+        return self._journal.message_count
+
+    def send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
+        """Route a request or its answer.
+
+        If a fault resets a labelled message, the client learns that at once, as with TCP, and does not wait for its
+        timeout.
+        """
+        if envelope.service_ns is not None:
+            self.clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
+        if self.labeller is None:
+            super().send(sender, envelope, header, line)
+            return
+
+        message = MessageInTransit(self.new_message_id(), sender, envelope.dest, header.type, len(line))
+        self.labeller.saw_client_message(message, envelope.body)
+        now_ns = self.runtime.now_ns()
+        delivery = self.network.route(message, now_ns)
+        self.carry_out(message, delivery, line, now_ns)
+        if delivery.dropped == RESET:
+            if self.is_client(message.dest):
+                client, msg_id = message.dest, header.in_reply_to
+            else:
+                client, msg_id = message.source, header.msg_id
+            self.runtime.call_at(now_ns, partial(self.clients.connection_broke, client, msg_id))
+
+    def deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
+        if message.dest in self.nodes:
+            self.clients.adapter_received(message.source)
+        return super().deliver(message, line)

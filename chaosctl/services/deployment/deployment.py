@@ -1,0 +1,185 @@
+"""How a run on real services differs from the plain `Deployment`.
+
+Services talk through sockets, and not through the router, so a *carrier* must pass their traffic. The file describes
+them and may be wrong, so a preflight tries them first.
+"""
+
+import os
+import re
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import trio
+
+from chaosctl.analysis.history.records import FaultRow
+from chaosctl.applications.execution.driver import TrialQueue
+from chaosctl.experiment.model import ServiceTable
+from chaosctl.faults.schedule import Schedule
+from chaosctl.node.seeds import random_stream
+from chaosctl.runner.cluster.members import ANSWERS_WITH_ERRORS
+from chaosctl.runner.subjects.deployment import Deployment, Driver, Parts
+from chaosctl.services.adapter.instructions import once_node
+from chaosctl.services.deployment.adapter_router import AdapterRouter
+from chaosctl.services.deployment.preflight import WorkloadPreflight
+from chaosctl.services.deployment.steps import Steps
+from chaosctl.services.linux.carrier import Carrier, Run
+from chaosctl.services.linux.power_cut import can_lose_power, sync_disk
+from chaosctl.services.requests.logs import MAX_LINE_CHARS, FailsWithoutFault, LogMark
+from chaosctl.services.requests.traffic import Traffic
+from chaosctl.support.errors import BadInput
+from chaosctl.support.masking import mask
+from chaosctl.support.text import printable
+from chaosctl.support.units import to_ns
+
+if TYPE_CHECKING:
+    from chaosctl.runner.runtimes.processes import Processes
+
+COMPLAINT = re.compile(r">>> .*\n.*|.*(error|fatal|invalid|unknown|not defined|exception).*", re.IGNORECASE)
+"""What a server logs about a wrong setting. Redis quotes it in one line, and gives the reason in the next."""
+
+
+class ServiceDeployment(Deployment):
+    """Services whose answers to clients are checked.
+
+    `carrier` passes all traffic between the nodes, so that faults can drop or delay it.
+    `why_no_power_cut` says why this machine cannot cut the power of a disk, and is empty if it can.
+    """
+
+    def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
+        super().__init__(parts)
+        self._carrier = carrier
+        self._why_no_power_cut = why_no_power_cut
+        assert isinstance(parts.router, AdapterRouter), "the subject has chosen it"
+        self.router = parts.router
+        self._servers = [parts.members.by_name[node] for node in parts.experiment.system.servers()]
+        parts.members.may_restart = self._is_no_server_starting
+        if parts.experiment.is_application:
+            self.router.label_with(Traffic(parts.experiment.system, parts.journal, self.router.new_message_id))
+
+    def _is_no_server_starting(self) -> bool:
+        """Many programs exit at once without their server. Restarting them again and again would take its CPU."""
+        return all(server.state != "starting" for server in self._servers)
+
+    async def carry_traffic(self, runtime: "Processes") -> None:
+        """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
+        report = self.parts.journal.beyond_network_faults
+        runtime.on_signal = self._carrier.repeat_signal
+        await self._carrier.carry(Run(self.router.network, runtime, runtime.root_pids, report, self.router.labeller))
+
+    async def start(self) -> None:
+        """Start all nodes, then sync their disks, so that a power cut cannot undo the setup on any replica."""
+        await super().start()
+        members = self.parts.members
+        for folder in filter(can_lose_power, map(members.data_directory, members.names)):
+            folder_fd = os.open(folder, os.O_RDONLY)
+            try:
+                await trio.to_thread.run_sync(sync_disk, folder_fd)
+            finally:
+                os.close(folder_fd)
+
+    async def prepare_start(self, ready_nodes: list[str]) -> None:
+        await self._carrier.prepare_start(ready_nodes)
+
+    async def start_group(self, nodes: list[str]) -> None:
+        """Start the node that runs the `once` programs, and the others when those have finished."""
+        members = self.parts.members
+        if (first := once_node(self.parts.experiment.system)) and first in nodes:
+            members.start(first)
+            member = members.by_name[first]
+            await self.parts.clock.wait_while(
+                lambda: "once" not in member.finished_steps and not members.start_failures
+            )
+            nodes = [] if members.start_failures else [node for node in nodes if node != first]
+        mark = LogMark(members)
+        await self._start_with_restarts(nodes)
+        for node, why in members.start_failures.items():
+            if why == ANSWERS_WITH_ERRORS:
+                raise FailsWithoutFault(f"the system did not start: {node} {why}.", mark)
+        for name, service in self.parts.experiment.system.services.items():
+            for node in members.start_failures.keys() & self.parts.placement.get(name, ()):
+                _check_settings(service, members.data_directory(node).with_name("stderr.log"))
+
+    async def _start_with_restarts(self, nodes: list[str]) -> None:
+        """Start nodes. A container that relies on its `restart` may fail again and again until its `start_timeout`."""
+        clock = self.parts.clock
+        failed = self.parts.members.start_failures
+        deadlines_ns = {
+            node: clock.now_ns() + to_ns(service.start_timeout)
+            for name, service in self.parts.experiment.system.services.items()
+            for node in self.parts.placement.get(name, ())
+            if service.container and service.container.restarts
+        }
+        await super().start_group(nodes)
+
+        def may_still_start(node: str) -> bool:
+            return node in deadlines_ns and clock.now_ns() < deadlines_ns[node]
+
+        await clock.wait_while(lambda: bool(failed) and all(map(may_still_start, failed)))
+
+    def can_go_on(self) -> bool:
+        """Require every node: a service that does not start is an error in the file, and no finding."""
+        return super().can_go_on() and not self.parts.members.start_failures
+
+    async def preflight(self) -> None:
+        parts = self.parts
+        random = random_stream(parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
+        await WorkloadPreflight(parts.experiment.system, parts.workload, parts.clients, random).run()
+
+    def make_driver(self, schedule: Schedule, queue: TrialQueue | None) -> Driver:
+        """Return `Steps` for a stepwise file."""
+        parts = self.parts
+        if not parts.experiment.stepwise:
+            return super().make_driver(schedule, queue)
+        return Steps(
+            parts.experiment,
+            parts.workload,
+            schedule,
+            parts.clients,
+            self.recovery,
+            parts.members,
+            parts.journal,
+            parts.clock,
+            self._why_no_power_cut,
+        )
+
+    def saw_fault(self, row: FaultRow) -> None:
+        """At a crash, have the workload leave the present data alone, so that new writes cannot hide what was lost."""
+        if (row.kind, row.phase) == ("crash", "applied"):
+            self.parts.workload.set_data_aside()
+        super().saw_fault(row)
+
+    async def wait_for_writes(self) -> None:
+        """Also report the servers that no program has used, and clean up a service that outlives the run."""
+        self.report_unused_servers()
+
+        services = self.parts.experiment.system.services.values()
+        tally = self.parts.clients.tally
+        invoked_before = tally.invoked
+        await super().wait_for_writes()
+        if tally.invoked > invoked_before and any(service.endpoints for service in services):
+            # chaosctl did not start this service, so it outlives the run, and the probes may have left locks or
+            # messages in it. The final reads release those locks and drain those messages.
+            await self.recovery.read_finally(timeout_ns=0)
+
+    def report_unused_servers(self) -> None:
+        """Record each server to which no program has connected, so that its faults cannot count as survived."""
+        system = self.parts.experiment.system
+        for name in system.servers():
+            if name not in self.router.network.connected_nodes and name not in system.left_out_nodes():
+                why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
+                self.parts.journal.beyond_network_faults(name, why)
+
+
+def _check_settings(service: ServiceTable, log: Path) -> None:
+    """Raise BadInput if a server that did not start has `settings`. Name the one that its log complains of."""
+    if not (places := service.setting_places):
+        return
+    text = mask(log.read_text(errors="replace"))
+    complaints = [printable(" ".join(found[0].split()), MAX_LINE_CHARS) for found in COMPLAINT.finditer(text)]
+    for complaint in complaints:
+        for name, place in places.items():
+            if re.search(rf"\b{re.sub('[-_]', '[-_]', name)}\b", complaint, re.IGNORECASE):
+                raise BadInput([replace(place, what=f"{service.subject} rejects it: {complaint}", source="")])
+    problem = f"{service.subject} did not start, perhaps because of it: {next(iter(complaints), f'see {log}')}"
+    raise BadInput([replace(place, what=problem, source="") for place in places.values()])

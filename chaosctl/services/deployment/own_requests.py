@@ -1,0 +1,158 @@
+"""A run on services whose requests chaosctl does not understand, and judges by what they cause.
+
+The requests are operations that the file declares, or come from the user's scenario. `OwnRequestsDeployment` sends them
+as a load. `TrialDeployment` sends one at a time, each into a fault of its own.
+"""
+
+from functools import partial
+from itertools import cycle
+from typing import TYPE_CHECKING
+
+import trio
+
+from chaosctl.analysis.history.event_types.runner import RateChosen
+from chaosctl.applications.execution.changes import ChangeWatcher
+from chaosctl.applications.execution.client import TrialClient
+from chaosctl.applications.execution.driver import TrialQueue, Trials
+from chaosctl.faults.schedule import Schedule
+from chaosctl.runner.health import Serving
+from chaosctl.runner.subjects.deployment import Driver, Parts
+from chaosctl.services.deployment.deployment import ServiceDeployment
+from chaosctl.services.deployment.preflight import try_application
+from chaosctl.services.linux.carrier import Carrier
+from chaosctl.services.requests.application import Application
+from chaosctl.services.requests.copies import Copies
+from chaosctl.services.requests.queries import Queries
+from chaosctl.services.requests.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
+from chaosctl.services.requests.relay import Relay
+from chaosctl.services.requests.scenario_guard import ScenarioGuard
+from chaosctl.services.requests.workload import ApplicationWorkload
+
+if TYPE_CHECKING:
+    from chaosctl.runner.runtimes.processes import Processes
+
+
+class OwnRequestsDeployment(ServiceDeployment):
+    """The preflight, each recovery and the end of the run wait for any declared effects."""
+
+    serving = Serving.EVERY_NODE
+    _nursery: trio.Nursery
+    """Runs the copies of a scenario. It is open while `carry_traffic` runs."""
+
+    def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
+        super().__init__(parts, carrier, why_no_power_cut)
+        assert self.router.labeller, "the messages of an application have labels"
+        self.traffic = self.router.labeller
+        self.application = Application(
+            parts.experiment,
+            parts.workload,
+            Queries(parts.experiment, parts.placement, parts.members, parts.clock),
+            parts.journal,
+            parts.clock,
+            settle_ns=parts.settle_ns,
+            timeout_ns=parts.recovery_timeout_ns,
+        )
+        assert isinstance(parts.workload, ApplicationWorkload), "`has_own_requests` means this workload"
+        self._workload = parts.workload
+        guard = ScenarioGuard(parts.experiment, parts.journal)
+        self.relay = Relay(self._workload, parts.clients, parts.members, parts.experiment.workload.timeout, guard)
+        parts.clients.on_outcome.append(self.application.saw_outcome)
+        self.recovery.after_each_fault.append(self.application.wait_for_new_effects)
+        if "no-durability" not in parts.experiment.expect.promises:  # Otherwise a restart may lose work.
+            self.recovery.programs = _programs_in_restart_order(parts)
+
+    async def carry_traffic(self, runtime: "Processes") -> None:
+        """Also carry the requests of a scenario."""
+        async with trio.open_nursery() as self._nursery:
+            self._nursery.start_soon(self.relay.guard.answer_calls)
+            await super().carry_traffic(runtime)
+
+    async def preflight(self) -> None:
+        await try_application(self.application, self.traffic, self.parts.clients, self.parts.members)
+
+    async def prepare_load(self) -> None:
+        """Add the scenario to the workload, and choose the rate if the file has none."""
+        settings = self.parts.experiment.workload
+        operations = self.parts.experiment.system.operations()
+        attempts: list[Attempt] = [partial(self._try_operation, name) for name in operations]
+        if settings.scenario:
+            attempts.append(await self._add_scenario())
+        if settings.rate is None and not settings.script:
+            rate = await choose_rate(attempts, MAX_COPY_RATE if settings.scenario else MAX_RATE)
+            self.parts.clients.rate = rate
+            self.parts.journal.event(RateChosen, rate=rate)
+
+    async def _try_operation(self, name: str) -> bool:
+        return (await self.parts.clients.complete(self._workload.scripted(name, None))).is_answer
+
+    async def _add_scenario(self) -> Attempt:
+        """Warm up the scenario, and return how to run one more copy. Raises RunError if it is not usable."""
+        parts = self.parts
+        (nodes,) = (parts.placement[name] for name, table in parts.experiment.system.services.items() if table.entry)
+        copies = Copies(
+            parts.experiment.workload,
+            self.relay,
+            parts.clients,
+            self.health,
+            parts.journal,
+            parts.clock,
+            self._nursery,
+            hang_ns=parts.recovery_timeout_ns,
+        )
+        copies.join_load()
+        await copies.warm_up(nodes)
+        self._workload.add_scenario(nodes)
+        turns = cycle(nodes)
+        return lambda: copies.run(next(turns))
+
+    async def read_finally(self) -> None:
+        """Read the effects with the file's queries, in place of the workload's final reads."""
+        if self.application.contracts:
+            await self.recovery.find_outage(self.application.wait_until_finished, self.last_work_timeout_ns())
+            self.application.record_last_reading()
+
+    def last_work_timeout_ns(self) -> int:
+        """Return how long the end of the run waits for missing effects, beyond the settle time."""
+        return self.parts.recovery_timeout_ns
+
+
+class TrialDeployment(OwnRequestsDeployment):
+    """For a file with trials. There is no load, and each trial ends with its own waits and probes."""
+
+    def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
+        super().__init__(parts, carrier, why_no_power_cut)
+        self.traffic.denies_tls = True
+
+    def possible_causes(self) -> list[str]:
+        return self.traffic.tls_problems()
+
+    async def prepare_load(self) -> None:
+        """Do nothing: trials have a warm-up of their own."""
+
+    def make_driver(self, schedule: Schedule, queue: TrialQueue | None) -> Driver:
+        parts = self.parts
+        client = TrialClient(parts.experiment.system, self.relay, parts.members, parts.journal, self.traffic)
+        watcher = ChangeWatcher(self.application, client)
+        self.traffic.observers += [client.saw_message, watcher.saw_message]
+        return Trials(self.application, watcher, client, schedule, self.recovery, queue)
+
+    def last_work_timeout_ns(self) -> int:
+        """Return 0 unless the file counts pending work. Without that count, a longer wait would tell nothing."""
+        return super().last_work_timeout_ns() if self.parts.experiment.expect.pending else 0
+
+    async def wait_for_writes(self) -> None:
+        self.report_unused_servers()
+
+
+def _programs_in_restart_order(parts: Parts) -> list[list[str]]:
+    """Return the nodes of the user's programs, without servers and stubs.
+
+    Workers, which have no `ready` test, come last. They resume their work at once, and a service that is still down
+    would be a new fault for that work.
+    """
+    listening: list[str] = []
+    workers: list[str] = []
+    for name, service in parts.experiment.system.services.items():
+        if not (service.kind or service.stub or service.leave_out or service.once or service.endpoints):
+            (listening if service.ready else workers).extend(parts.placement[name])
+    return [nodes for nodes in (listening, workers) if nodes]

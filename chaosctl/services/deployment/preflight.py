@@ -1,0 +1,272 @@
+"""Tries services before the run, so that an error in the file never becomes a verdict about them.
+
+The file says how to turn each operation into a request, and where to find its result. If it names the wrong field or
+table, every result seems to be missing, and the checks would report lost data. So before any fault, each operation must
+succeed once, and its result must be found: in the answers of a known workload (`WorkloadPreflight`), or in the effects
+of an application (`try_application`). Data from before the run must not be taken for a result.
+
+These operations are part of the history, at time 0, because later reads may see what they wrote.
+"""
+
+from collections.abc import Iterable, Iterator
+from random import Random
+from typing import Any, cast
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.records import ORDINARY_REFUSALS, Operation
+from chaosctl.experiment.model import SystemTable
+from chaosctl.node.messages import ErrorCode, error_name
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.key_value import KeyValueOptions
+from chaosctl.runner.workloads.maelstrom import GSet
+from chaosctl.runner.workloads.workload import Invocation, Workload
+from chaosctl.services.adapter.http.preflight import Expectation, Shape
+from chaosctl.services.requests.application import Application
+from chaosctl.services.requests.logs import FailsWithoutFault, LogMark
+from chaosctl.services.requests.traffic import Traffic
+from chaosctl.support.errors import RunError
+from chaosctl.support.text import as_sentence
+from chaosctl.support.units import NS_PER_S
+
+MAX_SUCCESSES = 30
+"""Stop after this many operations, even if the workload has not produced every kind."""
+
+MAX_DRAWS = 200
+"""Operations that are drawn from the workload in search of unused values."""
+
+MAX_READS = 20
+"""Attempts to read a written value: replicas may need a moment."""
+
+READ_RETRY_S = 0.2
+"""Pause between those attempts."""
+
+WORKLOAD_RETRY_S = 1.0
+APPLICATION_RETRY_S = 0.2
+"""Pauses after an operation that failed. A service may first have to elect a leader."""
+
+WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
+"""Operations that store a value, with the field of the request that holds it."""
+
+
+class WorkloadPreflight:
+    """Tries a workload whose answers chaosctl understands. For a key-value store, it sends the following.
+
+    write k = 2, read k            the read must find 2
+    cas k from 2 to 3, read k      if k has changed, the answer must count as a success
+    cas k from 1 to 4, read k      if k has not changed, the answer must count as a failure
+    read another key               the file must understand how the service says "no such key"
+    """
+
+    def __init__(self, system: SystemTable, workload: Workload, clients: Clients, random: Random) -> None:
+        self._workload = workload
+        self._clients = clients
+        name = system.client_facing_services()[0]  # All of them have the operations of the same workload.
+        self._service = system.services[name]
+        self._table_path = ".".join(system.path_of(name))
+        self._http_requests = self._service.operations  # Empty if `service.kind` names a driver.
+        self._random = random
+        self._deadline = trio.current_time() + self._service.start_timeout
+        self._written_values: list[Any] = []
+        self._last_node: str | None = None
+
+    async def run(self) -> None:
+        """Have each kind of operation served once. Raises RunError if one is not, or if the file does not fit."""
+        await self._check_old_data()
+        untried = set(self._http_requests or self._workload.operations)
+        if "write" in untried:
+            untried -= await self._try_register()
+
+        operations = iter(lambda: self._workload.next(0, self._random), None)  # Until the workload has no more.
+        for _ in range(MAX_SUCCESSES):
+            row = await self._send_until_served(operations) if untried else None
+            if row is None:
+                return
+            if row.f == "enqueue" and "enqueue" in untried and self._http_requests:
+                await self._read_back("enqueue", self._follow_up("dequeue", None))
+            untried.discard(row.f)
+
+    async def _check_old_data(self) -> None:
+        """Raise RunError if the counter or queue of a service that chaosctl did not start has data from earlier."""
+        for change, query in (("add", "read"), ("enqueue", "dequeue")):
+            if self._service.endpoints and change in self._http_requests:
+                row = await self._send(self._workload.scripted(query, None))
+                if row.type == "ok" and row.value:
+                    problem = f"{query} returned {row.value} before the first {change}"
+                    raise RunError(f"{problem}. Reset the service before each run.")
+
+    async def _send_until_served(self, attempts: Iterable[Invocation]) -> Operation | None:
+        """Return the outcome of the first attempt that is served, or None if they run out."""
+        for invocation in attempts:
+            row = await self._send(invocation)
+            if _is_served(row):
+                return row
+            if trio.current_time() > self._deadline:
+                raise RunError(f"no {row.f} succeeded in {self._service.start_timeout:g} s: {_error_text(row)}")
+            await trio.sleep(WORKLOAD_RETRY_S)
+        return None
+
+    async def _send(self, invocation: Invocation, must_find_value_of: str = "") -> Operation:
+        """Send an operation with what its answer should contain. Only the adapter sees the HTTP body, so it compares.
+
+        With `must_find_value_of`, such as "write", an answer without the value of that earlier operation is an error.
+        """
+        if field := WRITTEN_FIELDS.get(invocation.f):
+            self._written_values.append(self._workload.request(invocation)[field])
+        if self._http_requests:
+            shape = self._expected_shape(invocation.f)
+            expected = (
+                msgspec.to_builtins(Expectation(shape, self._written_values, must_find_value_of)) if shape else {}
+            )
+            invocation = replace(invocation, extra={"preflight": expected})
+        row = await self._clients.complete(invocation)
+        self._last_node = row.node
+        if _is_unsupported(row):
+            # For an HTTP service, the text already names the key to correct in the file. For a driver, we add the key.
+            why = _error_text(row)
+            raise RunError(f"{self._table_path}.kind: {as_sentence(why)}" if self._service.kind else why)
+        return row
+
+    # Reading back what was written.
+
+    async def _try_register(self) -> set[str]:
+        """Write a key and read it back, then try `cas` on it. Return the operations that need no other try."""
+        # The writes come from the workload, because values of our own could collide with those of the run.
+        draws = (self._workload.next(0, self._random) for _ in range(MAX_DRAWS))
+        writes = (invocation for invocation in draws if invocation and invocation.f == "write")
+        # The first write has the value 1. If we sent it, a read could seem to work although the file names a field
+        # with a version or a count. So we skip it, and later use 1 as a value that the key never had.
+        unsent_write = next(writes, None)
+        write = await self._send_until_served(writes)
+        if unsent_write is None or write is None or write.type != "ok":
+            return set()
+
+        key, value = write.value
+        was_read = await self._read_back("write", self._follow_up("read", key))
+        options = cast("KeyValueOptions", self._workload.options)  # Only this workload has writes.
+        if "cas" in self._http_requests and options.cas:
+            await self._try_cas(key, value, _value_of(unsent_write), map(_value_of, writes))
+        other_key = (key + 1) % options.keys
+        await self._send(self._follow_up("read", other_key))  # Shows how the service says "no such key".
+        return {"write", "read"} if was_read else {"write"}
+
+    async def _try_cas(self, key: int, current: int, wrong: int, new_values: Iterator[int]) -> None:
+        """Try a `cas` from the current value, then from a wrong one. Raises RunError if the file misreads an answer."""
+        cas_key = f"{self._table_path}.operations.cas"
+        if (new := next(new_values, None)) is None:
+            return
+        row = await self._send(self._follow_up("cas", [key, [current, new]]))
+        if not await self._wait_for_value(key, new):
+            return  # A cas that never works is a finding for the checks, and no error in the file.
+        if row.type == "fail" and row.error and self._http_requests["cas"].success is not None:
+            raise RunError(f"{cas_key}: {row.error[-1]}, but the value has changed. Correct `success`.")
+
+        if (new := next(new_values, None)) is None:
+            return
+        row = await self._send(self._follow_up("cas", [key, [wrong, new]]))
+        if row.type == "ok" and not await self._wait_for_value(key, new):
+            raise RunError(
+                f"{cas_key}: a cas from a wrong value changed nothing, but got a status 2xx. "
+                "Say which body means success, such as success = true or success = { succeeded = true }."
+            )
+
+    async def _wait_for_value(self, key: int, value: int) -> bool:
+        """Return whether a key shows this value within MAX_READS reads."""
+        for _ in range(MAX_READS):
+            row = await self._send(self._follow_up("read", key))
+            if row.type == "ok" and _value_of(row) == value:
+                return True
+            await trio.sleep(READ_RETRY_S)
+        return False
+
+    async def _read_back(self, change: str, read: Invocation) -> bool:
+        """Repeat `read` until it finds the value that the operation `change` has stored. Return False if a read fails.
+
+        Raises RunError if all reads succeed but none has a value, as when the file names the wrong field.
+        """
+        for attempt in range(1, MAX_READS + 1):
+            is_last_attempt = attempt == MAX_READS  # Until then, the value may still be on its way to this replica.
+            row = await self._send(read, must_find_value_of=change if is_last_attempt else "")
+            if row.type != "ok":
+                return False
+            value = _value_of(row) if read.f == "read" else row.value
+            if value is not None:
+                return True
+            await trio.sleep(READ_RETRY_S)
+        raise RunError(f"a {read.f} found no value, but clients have written {self._written_values[-1]}")
+
+    def _follow_up(self, operation: str, value: Any) -> Invocation:
+        """Return an operation for the node that answered last: others may be followers that refuse it."""
+        return replace(self._workload.scripted(operation, value), node=self._last_node)
+
+    def _expected_shape(self, operation: str) -> Shape | None:
+        """Return what kind of value an operation returns; None if it need not return any."""
+        match operation:
+            case "txn":
+                return "a list"
+            case "read" if isinstance(self._workload, GSet):
+                return "a list"
+            case "read" | "dequeue":
+                return "a number"
+            case "acquire" if self._http_requests["acquire"].answer:  # A fencing token.
+                return "a number"
+            case "audit":
+                return "a table of numbers"
+        return None
+
+
+async def try_application(application: Application, traffic: Traffic, clients: Clients, members: Members) -> None:
+    """Have each operation of the file succeed once, and find its effects. Raises RunError otherwise."""
+    queries = application.queries
+    await queries.ignore_existing_ids()
+    for name in application.experiment.system.operations():
+        await _send_until_ok(name, application, clients, members)
+    try:
+        await application.wait_for_first_effects()
+    except RunError:
+        queries.check_redis_databases(traffic.redis_databases)  # It has the better explanation.
+        raise
+    queries.check_redis_databases(traffic.redis_databases)
+
+
+async def _send_until_ok(operation: str, application: Application, clients: Clients, members: Members) -> None:
+    system = application.experiment.system
+    deadline = trio.current_time() + application.timeout_ns / NS_PER_S
+    while True:
+        log_mark = LogMark(members)
+        # Each attempt has a new ID. The field "preflight" has the adapter explain what is wrong with the answer.
+        row = await clients.complete(replace(application.workload.scripted(operation, None), extra={"preflight": {}}))
+        if row.type == "ok":
+            return
+        if _is_unsupported(row) or trio.current_time() > deadline:
+            service = next(name for name, table in system.services.items() if row.f in table.operations)
+            why = _error_text(row, timeout_text="no answer within workload.timeout")
+            raise FailsWithoutFault(f"{'.'.join(system.path_of(service))}.operations.{row.f}: {why}", log_mark)
+        await trio.sleep(APPLICATION_RETRY_S)
+
+
+def _is_served(row: Operation) -> bool:
+    """Return whether an operation works. A refusal, such as a conflict, shows that too.
+
+    But a release comes from the client that has just acquired the lock, so a correct service does not refuse it.
+    """
+    is_refused = bool(row.error and row.error[0] in ORDINARY_REFUSALS)
+    return row.type == "ok" or (is_refused and row.f != "release")
+
+
+def _is_unsupported(row: Operation) -> bool:
+    """Return whether the adapter has found that the file does not fit the service."""
+    return bool(row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED))
+
+
+def _error_text(row: Operation, timeout_text: str = "no complete answer within workload.timeout") -> str:
+    return timeout_text if not row.error or row.error[-1] == "net-timeout" else str(row.error[-1])
+
+
+def _value_of(operation: Invocation | Operation) -> Any:
+    """Return the value of a register's read or write, without its key."""
+    _key, value = operation.value
+    return value

@@ -1,0 +1,121 @@
+"""Prepares this machine for services, before the first node starts: their disks, their network and their adapters.
+
+The file also chooses the deployment:
+
+    the file has          deployment              driver
+    trials                TrialDeployment         Trials
+    requests of its own   OwnRequestsDeployment   Steps if it is stepwise, and otherwise Timed
+    neither               ServiceDeployment       the same
+"""
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+from chaosctl.analysis.history.files.folder import LATEST_LINK
+from chaosctl.experiment.model import POWER_CUT, Experiment
+from chaosctl.faults.node_faults import Crash
+from chaosctl.runner.cluster.launch import NodeProgram, data_directory
+from chaosctl.runner.subjects.deployment import Deploy
+from chaosctl.services.adapter.adapter import adapter_command
+from chaosctl.services.adapter.instructions import port_numbers, write_instructions
+from chaosctl.services.containers.project import Containers
+from chaosctl.services.containers.proxy import ContainerProxy
+from chaosctl.services.deployment.deployment import ServiceDeployment
+from chaosctl.services.deployment.own_requests import OwnRequestsDeployment, TrialDeployment
+from chaosctl.services.experiment.connections import transport_of
+from chaosctl.services.linux.packets import PacketNetwork
+from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
+from chaosctl.services.linux.small_disk import enter_mount_namespace
+from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.servers.system import System
+from chaosctl.support.errors import MissingRequirement
+
+
+def adapter_program() -> NodeProgram:
+    return NodeProgram(
+        adapter_command(),
+        queues_early_messages=False,
+        start_goal="it was ready",
+        explains_its_exit=True,
+        tests_its_children=True,
+        cut_power=cut_power,
+    )
+
+
+@contextmanager
+def install_services(
+    experiment: Experiment, system_class: type[System], run_folder: Path, seed: int
+) -> Iterator[Deploy]:
+    """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
+    data_folders = {node: data_directory(run_folder, node) for node in experiment.system.node_names()}
+    with (
+        _mount_disks(experiment, list(data_folders.values())) as why_not,
+        _make_carrier(experiment, system_class, seed, run_folder) as carrier,
+    ):
+        write_instructions(experiment, carrier, data_folders)
+        yield partial(_deployment_class(experiment), carrier=carrier, why_no_power_cut=why_not)
+
+
+def results_folders_around(run_folder: Path) -> list[Path]:
+    """Return the result folders of this and other experiments. Not RESULTS itself, which may also hold sources.
+
+    A run is in RESULTS/EXPERIMENT/, beside the link to the latest one. If it belongs to a comparison or to another
+    run, its RESULTS is inside that one's folder, which has such a link beside it too.
+    """
+    experiment_folder, *outer_folders = run_folder.resolve().parents
+    linking_folders = [folder for folder in outer_folders if (folder / LATEST_LINK).is_symlink()]
+    results_folders = [folder.parent for folder in (experiment_folder, *linking_folders)]
+    links = [link for results in results_folders for link in results.glob(f"*/{LATEST_LINK}") if link.is_symlink()]
+    return sorted({experiment_folder, *(link.parent for link in links)})
+
+
+def _deployment_class(experiment: Experiment) -> type[ServiceDeployment]:
+    if experiment.trials:
+        return TrialDeployment
+    return OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
+
+
+def _make_carrier(
+    experiment: Experiment, system_class: type[System], seed: int, run_folder: Path
+) -> TcpProxy | PacketNetwork | ContainerProxy:
+    """Return what passes the traffic between the nodes, as the services' `network` says."""
+    system = experiment.system
+    nodes = tuple(system.node_names())
+    ports = port_numbers(system)
+    if system.compose:
+        # The project's folder may have the results in it, and a container may get a copy of that folder.
+        return ContainerProxy(system, ports, Containers(system, results_folders_around(run_folder)))
+    if transport_of(experiment) == "packets":
+        return PacketNetwork(nodes, ports, experiment.network, system.nodes_by_service_role(), seed)
+    # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
+    is_private = system_class.is_private and any(service.kind for service in system.services.values())
+    return TcpProxy(nodes, ports, is_private=is_private)
+
+
+@contextmanager
+def _mount_disks(experiment: Experiment, data_folders: list[Path]) -> Iterator[str]:
+    """Mount disks that can lose power, if a fault needs them, and yield "".
+
+    Raises MissingRequirement if this machine cannot. A stepwise run can skip the power cut, so it gets the reason
+    instead.
+    """
+    if not any(isinstance(fault, Crash) and fault.disk == POWER_CUT for fault in experiment.faults):
+        yield ""
+        return
+
+    with ExitStack() as stack:
+        why_not = "" if sys.platform == "linux" else "a power cut needs Linux"
+        if not why_not and os.geteuid() == 0:
+            why_not = enter_mount_namespace()
+        if not why_not:
+            try:
+                stack.enter_context(mount_power_cut_disks(data_folders))
+            except MissingRequirement as missing:
+                why_not = str(missing)
+        if why_not and not experiment.stepwise:
+            raise MissingRequirement(why_not)
+        yield why_not

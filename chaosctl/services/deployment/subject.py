@@ -1,0 +1,172 @@
+"""Services as the subject: real programs, each behind an adapter, on a network that faults can reach."""
+
+import sys
+from contextlib import AbstractContextManager
+from functools import cached_property
+from itertools import chain
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.recording import RunInfo
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.positions import path_text
+from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.portability import why_not_on_this_system
+from chaosctl.runner.recording.lateness import TimeLimit
+from chaosctl.runner.subjects.deployment import Deploy
+from chaosctl.runner.subjects.subject import Subject
+from chaosctl.runner.workloads.workload import Workload
+from chaosctl.services.adapter.guard import UNGUARDED
+from chaosctl.services.containers.engine import connect_to_engine
+from chaosctl.services.deployment.adapter_router import AdapterRouter
+from chaosctl.services.experiment.connections import packet_settings, transport_of
+from chaosctl.services.linux.connect_filter import can_filter
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.requests.workload import ApplicationWorkload
+from chaosctl.services.servers.system import LEADER_EVENTS, System, load_system
+from chaosctl.support import progress
+from chaosctl.support.errors import BadInput, MissingRequirement
+from chaosctl.support.text import shell_argument
+
+
+class ServicesSubject(Subject):
+    """The subject of a file with `[system.services]`. Loading has turned the short form into that one."""
+
+    leaves_data = False  # A service may write hundreds of megabytes.
+    router_class = AdapterRouter
+
+    @cached_property
+    def system_class(self) -> type[System]:
+        """The class of the server that is tested. Without one, `System` has what chaosctl assumes of any program.
+
+        It is loaded late, because checking a recorded run must not load a file of the user.
+        """
+        server = self.experiment.system.tested_server
+        return load_system(server.kind) if server and server.kind else System
+
+    @property
+    def _failure_timeout_s(self) -> float:
+        server = self.experiment.system.tested_server
+        return self.system_class.failure_timeout_with(server.settings if server else {})
+
+    # Defaults.
+
+    def make_workload(self, workload_class: type[Workload]) -> Workload:
+        workload = super().make_workload(workload_class)
+        if isinstance(workload, ApplicationWorkload):
+            workload.declare(self.experiment.system.services)
+        return workload
+
+    def with_own_checks(self, names: list[str]) -> list[str]:
+        experiment = self.experiment
+        own_names = ["changes"] if experiment.trials else []
+        if experiment.expect.effects and experiment.system.operations():
+            own_names.append("effects")
+        if experiment.has_own_requests:
+            names = [*own_names, *names] or ["answers"]
+        return super().with_own_checks(names)
+
+    # What it needs from the machine.
+
+    def locate_programs(self, file: Path) -> None:
+        """Also raise BadInput if a server or a feature of Linux is missing."""
+        super().locate_programs(file)
+        _require_installed_servers(self.experiment, file)
+        _check_namespaces(self.experiment, file)
+        if any(service.start for service in self.experiment.system.services.values()) and not can_filter():
+            progress.warn(UNGUARDED.template)
+
+    def node_timeouts(self) -> list[TimeLimit]:
+        return [TimeLimit(self._failure_timeout_s, "")]
+
+    def check_machine(self) -> None:
+        experiment = self.experiment
+        reasons = [(fault.kind, why) for fault in experiment.faults if (why := why_not_on_this_system(fault.kind))]
+        has_other_steps = experiment.stepwise and not experiment.trials and len(reasons) < len(experiment.faults)
+        if reasons and not has_other_steps:
+            raise MissingRequirement("The fault {} cannot run here: {}.".format(*reasons[0]))
+        if self.experiment.system.compose:
+            connect_to_engine().close()
+
+    def why_not_simulated(self, file: Path) -> str:
+        if self.experiment.system.has_named_programs:
+            return (
+                "system.services: an application cannot be simulated. "
+                f"To try a fault at each of its messages, use: chaosctl explore {shell_argument(file)}"
+            )
+        return "system.service: your own service cannot be simulated. Use `chaosctl run` without --simulate."
+
+    # How it runs. That needs Unix, unlike validating a file or checking a recorded run.
+
+    def node_program(self) -> NodeProgram:
+        from chaosctl.services.deployment.setup import adapter_program  # noqa: PLC0415 - needs Unix.
+
+        return adapter_program()
+
+    def install(self, run_folder: Path, seed: int) -> AbstractContextManager[Deploy]:
+        from chaosctl.services.deployment.setup import install_services  # noqa: PLC0415 - needs Unix.
+
+        return install_services(self.experiment, self.system_class, run_folder, seed)
+
+    # What it tells the recording.
+
+    def leader_events(self) -> tuple[str | None, str | None]:
+        has_leader = self.system_class.has_leader() or self.experiment.system.has_leader_request
+        return LEADER_EVENTS if has_leader else (None, None)
+
+    def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
+        servers = self.experiment.system.servers()
+        shares_database = any(not load_system(kind).is_broker for kind in servers.values())
+        has_elections = self.system_class.has_leader() and len(self.nodes) > 1
+        warning = self.timeouts.server_warning(self._failure_timeout_s) if has_elections else ""
+        return replace(
+            info,
+            timeout_warning=warning,
+            sees_messages=False,
+            repairs_loss=True,
+            server_nodes=tuple(servers),
+            shares_database=shares_database,
+        )
+
+    def versions(self) -> dict[str, str]:
+        version = self.system_class.version()
+        return {"system": version} if version else {}
+
+
+def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
+    """Raise BadInput if a server or its driver is not installed, or if the server is too old for its options."""
+    system = experiment.system
+    for name, service in system.services.items():
+        if not service.kind:
+            continue
+        server_class = load_system(service.kind)
+        table = f"{toml_file}: {path_text(system.path_of(name))}"
+        if install_command := server_class.install_command(only_drivers=service.container is not None):
+            missing = f"the driver for {service.subject}" if service.container else service.subject
+            raise BadInput(f"{table}.kind: {missing} is not installed. Run: {install_command}")
+        if problem := server_class.why_too_old_for(service.options):
+            raise BadInput(f"{table}.options.{problem} Put the folder of a newer one first in PATH.")
+
+
+def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
+    """Raise BadInput if the run needs Linux's network namespaces, and this machine forbids them.
+
+    The transport "packets" gives each node a network of its own, so it cannot work without them. The transport
+    "streams" uses a TCP proxy, and needs them only to hide real servers from other users. There we warn and go on.
+    """
+    system = experiment.system
+    transport = transport_of(experiment)
+    has_servers = any(service.kind and not service.container for service in system.services.values())
+    uses_namespaces = transport == "packets" or (transport == "streams" and has_servers)
+    reason = why_namespaces_are_forbidden() if uses_namespaces else None
+    if not reason:
+        return
+
+    if transport == "packets":
+        # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
+        network_keys = [(*system.path_of(name), "network") for name, table in system.services.items() if table.network]
+        setting = next(chain(packet_settings(experiment), network_keys))
+        error = BadInput if sys.platform == "linux" else MissingRequirement
+        raise error(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
+    progress.warn(f"Other users of this machine can connect to {system.subject} during the run: {reason}")

@@ -1,0 +1,135 @@
+"""How services reach each other: at which ports, who calls whom, and how chaosctl carries that traffic.
+
+No key lists the ports or the calls. They follow from placeholders: a program with `{listen:8080}` has that port, and
+one with `{db:5432}` calls `db`.
+
+The traffic passes either a TCP proxy (*streams*) or a switch for IP *packets*. Only the switch can lose, duplicate or
+reorder single packets, so a single service whose file asks for these gets the switch by default. An application must
+ask for it, because only streams have labels.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Literal
+
+from chaosctl.experiment.catalogue import LoadSystem
+from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, SystemTable, means_clients
+from chaosctl.experiment.targets import Target, target_names
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.services.experiment.placeholders import ADDRESS_WORDS, placeholders
+
+PACKET_FAULTS = ("loss", "duplicate", "reorder")
+"""Faults that affect single packets, which a TCP proxy cannot apply."""
+
+PACKET_KEYS = ("loss", "duplicate")
+"""The keys of `[network]` and of its links that affect single packets."""
+
+Transport = Literal["message", "streams", "packets"]
+"""How nodes communicate: in messages that the runner carries, or through the TCP proxy, or through the switch."""
+
+
+# Ports and calls.
+
+
+def ports_of(service: ServiceTable, system: SystemTable, load_system: LoadSystem) -> tuple[int, ...]:
+    """Return the numbers of the ports at which other services can reach this one."""
+    if service.kind:
+        return tuple(load_system(service.kind).ports)
+    own_addresses = (match for match in _placeholders_of(service, system) if match["word"] in ADDRESS_WORDS)
+    return tuple(sorted({int(match["port"]) for match in own_addresses if match["port"]}))
+
+
+def calls(system: SystemTable, caller: str, callee: str) -> bool:
+    """Return whether a service has the address of another one, or the Compose file links the two."""
+    service = system.services[caller]
+    if caller == callee:
+        return False
+    if service.container:
+        return callee in service.container.uses
+    return any(match["word"] == callee for match in _placeholders_of(service, system))
+
+
+def has_peers(service: ServiceTable) -> bool:
+    """Return whether the replicas of a service talk to each other."""
+    knows_peers = any(match["word"] in ("peer", "peers", "members") for match in placeholders(service.templates()))
+    return service.replicas not in (None, 1) and (knows_peers or bool(service.kind))
+
+
+def unread_store_warnings(system: SystemTable, load_system: LoadSystem) -> Iterator[tuple[str, str]]:
+    """Yield each service that seems to keep data which trials cannot compare, with a warning. Only a run can tell."""
+    for name, service in system.services.items():
+        is_used = not (service.stub or service.leave_out or service.once)
+        if (
+            is_used
+            and any(calls(system, other, name) for other in system.services)
+            and _seems_unread(service, system, load_system)
+        ):
+            yield (
+                name,
+                (
+                    f"Warning: chaosctl cannot read data that {name} keeps. `explore` ends as unknown if a request "
+                    f'uses it. Declare an effect for it, or add "{name}" to expect.ignore.'
+                ),
+            )
+
+
+def _seems_unread(service: ServiceTable, system: SystemTable, load_system: LoadSystem) -> bool:
+    if service.kind:
+        server = load_system(service.kind)
+        return not server.is_broker and "tables" not in server.queries
+    if service.container:
+        return not (service.entry or service.operations or service.container.uses)
+    # Every service gets `system.environment`, so only its own settings show that it passes data on.
+    return not service.ready and not any(
+        match["word"] in system.services for match in placeholders(service.templates())
+    )
+
+
+def _placeholders_of(service: ServiceTable, system: SystemTable) -> Iterator[re.Match[str]]:
+    return placeholders([service.templates(), system.environment])
+
+
+# Streams or packets.
+
+
+def transport_of(experiment: Experiment) -> Transport:
+    """Return the transport that a service names, or else the one that the `packet_settings` need."""
+    system = experiment.system
+    if not system.services:
+        return "message"
+    for service in system.services.values():
+        if service.network:
+            return service.network
+    needs_packets = len(system.services) == 1 and not system.compose and any(packet_settings(experiment))
+    return "packets" if needs_packets else "streams"
+
+
+def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
+    """Yield the path of each setting that requires a packet-level network between the nodes.
+
+    Settings for clients do not: chaosctl carries their requests as whole messages, and can lose them itself.
+    """
+    network = experiment.network
+    yield from (("network", key) for key in PACKET_KEYS if getattr(network, key))
+    for number, rule in enumerate(network.links):
+        if rule.selects_nodes:
+            yield from (("network", "links", number, key) for key in PACKET_KEYS if getattr(rule, key))
+    for number, fault in enumerate(experiment.faults):
+        if fault.kind in PACKET_FAULTS and not affects_clients(fault):
+            yield ("faults", number, "kind")
+
+
+def affects_clients(fault: FaultTable) -> bool:
+    """Return whether a fault applies to the requests of a service's clients, and not to the traffic between its nodes.
+
+    It does if it names clients. It also does if it selects messages by `message` or `match`, because chaosctl sees no
+    single messages between the nodes. Only some kinds of faults have these keys, hence `getattr`.
+    """
+    if getattr(fault, "message", None) is not None or getattr(fault, "match", None) is not None:
+        return True
+    return _are_clients(getattr(fault, "source", None)) or _are_clients(getattr(fault, "dest", None))
+
+
+def _are_clients(end: Target | None) -> bool:
+    """Return whether a fault's `from` or `to` is set and names only clients."""
+    return end is not None and all(map(means_clients, target_names(end)))

@@ -1,0 +1,340 @@
+"""The faults that services get if their file names none.
+
+They are ordinary `[[faults]]` that run `stepwise`: the system must recover from each one before the next one starts.
+The *plan* is this list of faults, each with its start time. A single service gets faults among its nodes
+(`_faults_of_one_service`). An application gets them on the links between its services (`_faults_of_application`).
+If the file's `duration` is too short for all of them, the `rank` of each decides which ones stay.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from chaosctl.experiment.model import POWER_CUT, Experiment, SystemTable
+from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.services.experiment.connections import calls, has_peers, transport_of
+
+FIRST_FAULT_AT_S = 1.5
+
+GAP_S = 0.4
+"""Time between the recovery from one fault and the start of the next."""
+
+FAILOVER_S = 2.5
+"""Most systems replace a silent node within this time. A shorter fault would not show what they do without it."""
+
+HEAD_START_S = 0.3
+"""How long a node that was paused serves its clients before it can reach the other nodes."""
+
+RESET_LENGTH_S = 0.5
+"""How long connections are reset."""
+
+QUICK_RESTART_S = 0.2
+"""Downtime of a crash that tests recovery and not failover."""
+
+MAX_DELAY_S = 5.0
+"""Bounds a delay, so that a long client timeout does not make the run long."""
+
+DELAY_MARGIN_S = 0.5
+"""By how much a delay exceeds the timeout of the clients."""
+
+PARTITION_GROUP_COUNT = 3
+"""The nodes are divided into this many groups, which are isolated and paused in turn."""
+
+MAX_NODES_IN_NAME = 3
+"""A fault is named after its first nodes, as in "isolate-n1-n4-n7"."""
+
+FLAKY_S = 5.0
+"""How long a link stays flaky."""
+
+FLAKY_SHARE = 0.15
+"""A flaky link resets its connection at this share of its messages.
+
+If it did so at every message, each transaction would fail at its first statement, and no fault would ever hit a COMMIT.
+"""
+
+BURST_RESETS = 25
+"""More resets than common pools have connections: 10 in node-postgres and HikariCP, 15 in SQLAlchemy."""
+
+BURST_S = 3.0
+
+OUTAGE_S = 12.0
+"""Longer than common clients retry: BullMQ gives up after 6 s, and ioredis after about 10 s."""
+
+_NEEDS_STREAMS = 'it needs network = "streams"'
+_NO_DURABILITY = 'the file says promise = "no-durability"'
+
+
+class DefaultPlan(NamedTuple):
+    """The generated `[[faults]]` tables, and the duration that they need."""
+
+    faults: list[TomlTable]
+    duration_s: float
+    left_out: dict[str, str]
+    """The reason for each omitted fault, by its name or kind."""
+
+
+class UnscheduledFault(NamedTuple):
+    """A fault before it has a start time."""
+
+    name: str
+    settings: TomlTable
+    """Its `[[faults]]` table without the name and the times."""
+    length_s: float
+    rank: int
+    """If not all faults fit into `duration`, rank 0 is kept first, then rank 1, and so on."""
+    during: "UnscheduledFault | None" = None
+    """A shorter fault that begins with it."""
+
+    def is_among(self, words: Collection[str]) -> bool:
+        """Return whether the words name its kind, or one of its keys such as `burst`."""
+        is_named = any(word in words for word in (self.settings["kind"], *self.settings))
+        return is_named or bool(self.during and self.during.is_among(words))
+
+
+def default_plan(experiment: Experiment) -> DefaultPlan:
+    """Return the faults that an experiment with services would get. Its `duration` is None if the file sets none.
+
+    A promise can leave faults out. With "no-fsync", for example, a power cut may lose data, so the plan has none.
+    """
+    system = experiment.system
+    promises = experiment.expect.promises
+    delay_s = min(experiment.workload.timeout + DELAY_MARGIN_S, MAX_DELAY_S)  # Clients have timed out by then.
+    is_on_packets = transport_of(experiment) == "packets"
+    if len(system.services) > 1 or system.compose:  # A container can have no power cut.
+        faults = _faults_of_application(system, delay_s)
+        left_out = _left_out_of_application(system, promises, is_on_packets=is_on_packets)
+    else:
+        faults = _faults_of_one_service(system.node_names(), promises, delay_s)
+        left_out = _left_out_of_one_service(system.node_names(), promises, is_on_packets=is_on_packets)
+    applicable_faults = [fault for fault in faults if not fault.is_among(left_out)]
+    return _fit_to_duration(applicable_faults, left_out, experiment.duration)
+
+
+def _fit_to_duration(faults: list[UnscheduledFault], left_out: dict[str, str], duration_s: float | None) -> DefaultPlan:
+    """Give each fault its time. Those that do not fit into `duration_s` are left out, in addition to `left_out`.
+
+    The ranks only decide which faults stay. Those that stay run in the order of `faults`, and their times are
+    stretched until they fill `duration_s`. Without a `duration_s`, all faults stay and none is stretched.
+    """
+    planned_faults = list(faults)
+    left_out = dict(left_out)
+    needed_s = FIRST_FAULT_AT_S
+    for fault in sorted(faults, key=lambda fault: fault.rank):
+        if duration_s is None or round(needed_s + fault.length_s + GAP_S, 3) <= duration_s:
+            needed_s += fault.length_s + GAP_S
+        else:
+            planned_faults.remove(fault)
+            left_out[fault.name] = "`duration` is too short. Remove it to run the whole plan"
+
+    if duration_s:
+        return DefaultPlan(_schedule(planned_faults, stretch=duration_s / needed_s), duration_s, left_out)
+    return DefaultPlan(_schedule(planned_faults, stretch=1), round(needed_s, 3), left_out)
+
+
+def _schedule(planned_faults: Sequence[UnscheduledFault], stretch: float) -> list[TomlTable]:
+    """Return the faults as consecutive `[[faults]]` tables, with all times multiplied by `stretch`."""
+    tables = []
+    at_s = FIRST_FAULT_AT_S
+    for fault in planned_faults:
+        for part in filter(None, [fault, fault.during]):
+            times = {
+                "at": _rounded_duration_text(stretch * at_s),
+                "duration": _rounded_duration_text(stretch * part.length_s),
+            }
+            tables.append({"name": part.name, **part.settings, **times})
+        at_s += fault.length_s + GAP_S
+    return tables
+
+
+def _rounded_duration_text(seconds: float) -> str:
+    return duration_text(round(seconds, 3))
+
+
+def _half_open(callers: list[str], callees: list[str]) -> UnscheduledFault:
+    """Return the fault that makes the callees forget their connections. The recovery shows its harm."""
+    return UnscheduledFault("half-open", {"kind": "half-open", "from": callers, "to": callees}, QUICK_RESTART_S, rank=5)
+
+
+# A single service.
+
+
+def _faults_of_one_service(nodes: list[str], promises: Collection[str], delay_s: float) -> Iterator[UnscheduledFault]:
+    """Yield the faults in the order in which they run. For three nodes, they take about 40 seconds.
+
+    1. Connection resets and delays between the nodes, which make answers get lost or come late.
+    2. Partitions that isolate each node in turn. Then all connections between the nodes are left half-open.
+    3. A pause of each node in turn. An old leader wakes up beside a new one, and finds fresh requests waiting.
+    4. A restart of the majority during a partition. It goes on with what it has kept, such as its term, and
+       then meets a node with an older log.
+    5. Crashes of single nodes, a crash of all nodes, and a power cut, which also loses the data that was not synced.
+
+    The order matters. A node whose answer is lost may repeat the request, so that an operation takes effect twice. A
+    check can prove that only while few operations are indeterminate. Such operations could explain the extra effect,
+    and every fault adds more of them. So resets and delays come first.
+
+    Crashes come last, and all nodes restart twice. A wrong recovery often damages the log, and only the next recovery
+    shows the damage. The first node gets the most faults, because small services usually make it the primary.
+    """
+    first, *others = nodes
+    first_group, *other_groups = _minorities(nodes)
+    yield from _one_way_faults(first, {"from": [first], "to": others}, delay_s, rank=2)
+    yield from _one_way_faults("others", {"from": others, "to": nodes}, delay_s, rank=6)
+
+    yield _partition(first_group, FAILOVER_S + 1, rank=1)
+    yield from (_partition(group, FAILOVER_S, rank=5) for group in other_groups)
+    yield _half_open(nodes, nodes)
+
+    yield _pause(first_group, max(FAILOVER_S, delay_s), rank=4, head_start_s=HEAD_START_S if others else 0)
+    yield from (_pause(group, FAILOVER_S, rank=7, head_start_s=HEAD_START_S) for group in other_groups)
+
+    if other_groups:
+        majority = [node for node in nodes if node not in other_groups[-1]]
+        restart = _crash("crash-in-partition", majority, QUICK_RESTART_S, rank=7)
+        yield _partition(other_groups[-1], 2 * FAILOVER_S, rank=7)._replace(name="restart-in-partition", during=restart)
+
+    yield _crash(f"crash-{first}", first, FAILOVER_S / 2, rank=3)
+    if others:
+        yield _crash(f"crash-{others[-1]}", others[-1], QUICK_RESTART_S, rank=6)
+    yield _crash("crash-all", "all", QUICK_RESTART_S, rank=0)
+    if "no-fsync" in promises:
+        yield _crash("crash-all-again", "all", QUICK_RESTART_S, rank=0)
+    else:
+        power_cut = {"kind": "crash", "target": "all", "disk": POWER_CUT}
+        yield UnscheduledFault("power-cut", power_cut, QUICK_RESTART_S, rank=0)
+
+
+def _left_out_of_one_service(nodes: list[str], promises: Collection[str], *, is_on_packets: bool) -> dict[str, str]:
+    """Return the faults that make no sense for this service, each with the reason."""
+    reasons: dict[str, str] = {}
+    if len(nodes) == 1:
+        reasons |= dict.fromkeys(("reset", "delay", "partition", "half-open"), "there is only one node")
+    if "no-durability" in promises:
+        reasons |= dict.fromkeys(("crash", "power-cut"), _NO_DURABILITY)
+    elif "no-fsync" in promises:
+        reasons["power-cut"] = 'the file says promise = "no-fsync"'
+    if is_on_packets:
+        reasons.setdefault("half-open", _NEEDS_STREAMS)
+    return reasons
+
+
+def _minorities(nodes: Sequence[str]) -> list[list[str]]:
+    """Return groups to take away in turn. We do not know which node leads, but it is in one of them.
+
+    Five nodes form the groups [n1, n4], [n2, n5] and [n3]. Of two nodes, neither can replace the other.
+    """
+    if len(nodes) < PARTITION_GROUP_COUNT:
+        return [[nodes[0]]]
+    return [list(nodes[offset::PARTITION_GROUP_COUNT]) for offset in range(PARTITION_GROUP_COUNT)]
+
+
+def _one_way_faults(sender: str, direction: TomlTable, delay_s: float, *, rank: int) -> Iterator[UnscheduledFault]:
+    """Disturb one direction only: a request arrives and takes effect, but its answer is lost or late."""
+    delay = {"kind": "delay", "amount": _rounded_duration_text(delay_s)}
+    yield UnscheduledFault(f"reset-from-{sender}", {"kind": "reset"} | direction, RESET_LENGTH_S, rank)
+    yield UnscheduledFault(f"delay-from-{sender}", delay | direction, delay_s, rank)
+
+
+def _partition(group: list[str], length_s: float, *, rank: int) -> UnscheduledFault:
+    label = "-".join(group[:MAX_NODES_IN_NAME])
+    return UnscheduledFault(f"isolate-{label}", {"kind": "partition", "groups": [group, ["rest"]]}, length_s, rank)
+
+
+def _pause(group: list[str], length_s: float, *, rank: int, head_start_s: float) -> UnscheduledFault:
+    label = "-".join(group[:MAX_NODES_IN_NAME])
+    pause = {"kind": "pause", "target": group, "head_start": duration_text(head_start_s)}
+    return UnscheduledFault(f"pause-{label}", pause, length_s + head_start_s, rank)
+
+
+def _crash(name: str, target: str | list[str], length_s: float, *, rank: int) -> UnscheduledFault:
+    return UnscheduledFault(name, {"kind": "crash", "target": target}, length_s, rank)
+
+
+# An application.
+
+
+def _faults_of_application(system: SystemTable, delay_s: float) -> Iterator[UnscheduledFault]:
+    """Yield the faults in the order in which they run.
+
+    Applications lose or repeat work between two steps, such as a commit and a publish. So the faults disturb the links
+    to one service at a time, while the other links work:
+
+    1. All connections are reset. One step of a program fails while the other step succeeds.
+    2. The link is *flaky*: it resets at some messages only. Then the answers come late. In both cases a server may have
+       done what its client believes to have failed.
+    3. A *burst* of resets empties a pool that loses a connection at each error.
+    4. A partition separates the service from its callers.
+
+    Then all connections are left half-open at once, and each server has an *outage*: a crash that outlasts the retries
+    of its clients. Programs crash last, because a restart would repair one that an earlier fault has left stuck.
+
+    A stub stands in for an outside API, so only the calls to it get faults. A service with `leave_out` gets none.
+    """
+    services = {name: service for name, service in system.services.items() if not service.once}
+    spared = [name for name, service in services.items() if service.stub or service.leave_out]
+    servers = [name for name, service in services.items() if service.kind and name not in spared]
+    programs = [name for name in services if name not in (*servers, *spared)]
+
+    yield from _faults_between_services(system, programs, delay_s, spares_some=bool(spared))
+    yield from (_crash(f"outage-{name}", name, OUTAGE_S, rank=6) for name in servers)
+    yield from (_crash(f"crash-{name}", name, QUICK_RESTART_S, rank=2) for name in (*servers, *programs))
+    yield _crash("crash-all", [*servers, *programs] if spared else "all", QUICK_RESTART_S, rank=0)
+
+
+def _faults_between_services(
+    system: SystemTable, programs: list[str], delay_s: float, *, spares_some: bool
+) -> Iterator[UnscheduledFault]:
+    services = {name: service for name, service in system.services.items() if not service.once}
+    callees = []
+    for callee, service in services.items():
+        callers = [name for name in programs if calls(system, name, callee)]
+        if service.leave_out or not callers:
+            continue
+        callees.append(callee)
+        yield from _link_faults(callers, callee, delay_s)
+
+        groups = _groups_that_separate(list(services), callers, callee) if spares_some else [[callee], ["rest"]]
+        yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, rank=5)
+
+    if callees:
+        yield _half_open(programs, callees)
+
+
+def _left_out_of_application(system: SystemTable, promises: Collection[str], *, is_on_packets: bool) -> dict[str, str]:
+    """Return the faults that this application does not get, each with the reason."""
+    reasons = {"crash": _NO_DURABILITY} if "no-durability" in promises else {}
+    for name, service in system.services.items():
+        if service.leave_out:
+            reasons[f"faults of {name}"] = "the file says leave_out = true"
+        elif has_peers(service):
+            reasons[f"faults between the replicas of {name}"] = "the default faults hit only links between services"
+    if is_on_packets:
+        reasons |= dict.fromkeys(("burst", "half-open"), _NEEDS_STREAMS)
+    return reasons
+
+
+def _link_faults(callers: list[str], callee: str, delay_s: float) -> Iterator[UnscheduledFault]:
+    """Yield the faults on the links between a service and the programs that use it."""
+    for caller in callers:
+        reset = {"kind": "reset", "from": caller, "to": callee}
+        yield UnscheduledFault(f"reset-{caller}-to-{callee}", reset, 2 * RESET_LENGTH_S, rank=3)
+
+    request_direction = {"from": callers, "to": callee}
+    answer_direction = {"from": callee, "to": callers}
+    flaky = {"kind": "reset", "probability": FLAKY_SHARE}
+    delay = {"kind": "delay", "amount": duration_text(delay_s)}
+    yield UnscheduledFault(f"flaky-to-{callee}", flaky | request_direction, FLAKY_S, rank=1)
+    yield UnscheduledFault(f"flaky-from-{callee}", flaky | answer_direction, FLAKY_S, rank=1)
+    yield UnscheduledFault(f"delay-from-{callee}", delay | answer_direction, delay_s, rank=4)
+    burst = {"kind": "reset", "burst": BURST_RESETS}
+    yield UnscheduledFault(f"burst-to-{callee}", burst | request_direction, BURST_S, rank=5)
+
+
+def _groups_that_separate(services: list[str], callers: list[str], callee: str) -> list[list[str]]:
+    """Return the groups of a partition that cuts only the links between `callers` and `callee`.
+
+    To isolate the callee from everybody would also cut off a stub that uses it, and stubs must not get faults. A
+    service that is in both groups keeps all its links. So if `api` and a stub both use `db`, the groups are
+    [db, stub] and [api, stub].
+    """
+    callee_side = [name for name in services if name not in callers]
+    caller_side = [name for name in services if name != callee]
+    return [callee_side, caller_side]

@@ -1,0 +1,259 @@
+"""Fills in the keys that an experiment with services may omit.
+
+Each default follows from those before it. For a file that has only a service with the operations `read` and `write`:
+
+    workload.kind = "key-value"         # The workload that sends these operations.
+    expect.checks = ["linearizable"]    # Its check. `expect.promise` could select a weaker one.
+    faults = [...]                      # The default plan (default_plan.py), with the `duration` that it needs.
+    stepwise = true                     # The service must recover from each fault before the next one starts.
+
+If the service has a `kind`, such as "etcd", the class of that system brings defaults of its own.
+
+The defaults go into the raw TOML before validation, where a value may have any type. So we read the file through a
+*draft*: an `Experiment` in which each invalid value has its default. Validation reports those values later.
+"""
+
+import re
+
+import msgspec
+
+from chaosctl.experiment.catalogue import Catalogue, SystemClass
+from chaosctl.experiment.model import APPLICATION_WORKLOAD, Experiment, OperationTable, ServiceTable, SystemTable
+from chaosctl.experiment.placement import with_service_names
+from chaosctl.experiment.suggestions import nearest_name
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.tables import TableBuilder
+from chaosctl.experiment.toml.type_hints import is_share
+from chaosctl.experiment.values import TomlTable, duration_text, parse_share
+from chaosctl.services.experiment.connections import calls
+from chaosctl.services.experiment.default_plan import default_plan
+from chaosctl.services.experiment.short_form import is_short_form, service_tables
+from chaosctl.services.experiment.workloads import DEFAULT_CHECKS, INTERFACES, STANDARD_OPERATIONS, promised_checks
+
+CAS_SHARE = 0.2
+"""The default share of compare-and-set operations."""
+
+DEQUEUE_SHARE = 0.3
+"""Dequeues are rarer than enqueues by default, so that faults hit a non-empty queue."""
+
+DEFAULT_DURATION = "30s"
+"""Only for a file with faults of its own. The default plan lasts as long as its faults need."""
+
+DEFAULT_RATE = 30
+"""Operations per second."""
+
+SCENARIO_TIMEOUT = "5s"
+"""The default `workload.timeout` with a scenario, whose requests include slow ones such as a sign-up."""
+
+SERVER_START_TIMEOUT = "2m"
+"""For a server beside the user's programs."""
+
+EVENTUAL_SETTLE_TIME = "10s"
+"""How long the replicas of an eventually consistent service get to converge before the final reads."""
+
+
+def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
+    if not isinstance(data.setdefault("workload", {}), dict) or not isinstance(data.setdefault("expect", {}), dict):
+        return
+    draft = _draft(data, catalogue)
+    _add_system_defaults(data, draft.system, catalogue, diagnostics)
+    if isinstance(network := data.setdefault("network", {}), dict):
+        network.setdefault("latency", "0s")  # Real programs have a latency of their own, which is the one to report.
+    _add_workload(data, draft, catalogue)
+    if "eventual" in draft.expect.promises:
+        data.setdefault("settle", EVENTUAL_SETTLE_TIME)
+    if _uses_default_plan(data):
+        _add_default_plan(data, _draft(data, catalogue), diagnostics)  # A new draft has the defaults from above.
+    data.setdefault("duration", DEFAULT_DURATION)
+
+
+def _draft(data: TomlTable, catalogue: Catalogue) -> Experiment:
+    """Return what is valid in the tables on which defaults depend. `duration` is None if it is missing."""
+    keys = ("name", "duration", "system", "network", "workload", "expect")
+    tables = {key: value for key, value in data.items() if key in keys}
+    ignored_errors = Diagnostics("")
+    return with_service_names(TableBuilder(catalogue, ignored_errors, {}, SystemTable).build(Experiment, tables))
+
+
+# `[system]`.
+
+
+def _add_system_defaults(data: TomlTable, system: SystemTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Add what follows from the class of each server, the number of nodes of a single service, and `on_exit`."""
+    tables = service_tables(data["system"])
+    if "nodes" in data["system"] and not is_short_form(tables):
+        diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
+
+    is_alone = len(tables) == 1
+    for name, table in tables.items():
+        service = system.services[name]
+        server_class = catalogue.find_system(service.kind)
+        if server_class:
+            _add_server_defaults(table, server_class, is_tested=is_alone)
+        if _is_tls_required(name, system) and isinstance(table.setdefault("settings", {}), dict):
+            table["settings"].setdefault("ssl", True)
+        if is_alone and (count := _node_count(service, server_class)):
+            owner, key = (data["system"], "nodes") if is_short_form(tables) else (table, "replicas")
+            owner.setdefault(key, count)
+        if is_alone and service.endpoints:
+            data.setdefault("faults", [])  # chaosctl cannot isolate programs that it did not start.
+    if system.has_named_programs or _has_own_requests(data, system):
+        data["system"].setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
+
+
+def _is_tls_required(server: str, system: SystemTable) -> bool:
+    """Return whether a program gets a URL of a built-in PostgreSQL that works only with TLS."""
+    if system.services[server].kind != "postgresql" or system.services[server].container:
+        return False
+    environments = [system.environment, *(service.environment for service in system.services.values())]
+    texts = [text for environment in environments for text in environment.values()]
+    return any(re.search(rf"\{{{re.escape(server)}:.*\bsslmode=require", text) for text in texts)
+
+
+def _add_server_defaults(service: TomlTable, server_class: SystemClass, *, is_tested: bool) -> None:
+    """Add the keys that follow from the class that a service's `kind` names."""
+    if isinstance(options := service.get("options"), dict):
+        # The class reads these options as the file has them, so "20%" must be a number by then.
+        shares = {field.name for field in msgspec.structs.fields(server_class.Options) if is_share(field.type)}
+        options.update({name: parse_share(options[name]) for name in shares & options.keys()})
+    if is_tested or service.get("replicas", 1) != 1:  # The defaults of a class are for its cluster.
+        for key, value in server_class.defaults.items():
+            service.setdefault(key, value)
+    if not is_tested:
+        service.setdefault("start_timeout", SERVER_START_TIMEOUT)
+
+
+def _node_count(service: ServiceTable, server_class: SystemClass | None) -> int | None:
+    """Return the number of nodes, if the service's `replicas`, its `endpoints` or its class tell it."""
+    if service.replicas:
+        return service.replicas
+    if service.endpoints:
+        return len(service.endpoints)
+    return 1 if server_class and not server_class.is_cluster else None
+
+
+# `[workload]` and the checks that follow from it.
+
+
+def _add_workload(data: TomlTable, draft: Experiment, catalogue: Catalogue) -> None:
+    """Add the workload: an application's own requests, or a standard one for a server or for the user's program."""
+    workload = data["workload"]
+    workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
+    if "scenario" in workload:
+        _add_entry(data["system"], draft.system)
+        workload.setdefault("timeout", SCENARIO_TIMEOUT)
+
+    server = draft.system.tested_server
+    if _has_own_requests(data, draft.system):
+        workload.setdefault("kind", APPLICATION_WORKLOAD)
+        workload.setdefault("pinned", True)  # Its requests name their replica.
+    elif server and (server_class := catalogue.find_system(server.kind)):
+        _add_server_workload(data, draft, server_class)
+    else:
+        _add_program_workload(data, draft)
+
+
+def _add_entry(raw_system: TomlTable, system: SystemTable) -> None:
+    """Choose the program that gets the requests of the scenario, if the file does not and only one can.
+
+    It must serve HTTP. Of several, it is the one that no other program calls.
+    """
+    programs = {name: service for name, service in system.services.items() if not service.stub}
+    serving = [name for name, service in programs.items() if service.serves_http]
+    candidates = [name for name in serving if not any(calls(system, caller, name) for caller in programs)] or serving
+    tables = service_tables(raw_system)
+    if len(candidates) == 1 and candidates[0] in tables and not any(table.get("entry") for table in tables.values()):
+        tables[candidates[0]]["entry"] = True
+
+
+def _has_own_requests(data: TomlTable, system: SystemTable) -> bool:
+    """Return whether requests are judged by what they cause, and not as the operations of a standard workload.
+
+    Without effects and a scenario, the operations must be none of the standard ones, and a server must show changes.
+    """
+    if data["expect"].get("effects") or "scenario" in data["workload"]:
+        return True
+    operations = _first_operations(system)
+    if not operations or "kind" in data["workload"]:
+        return False
+    is_standard = any(nearest_name(name, STANDARD_OPERATIONS) for name in operations)  # Or a misspelling of one.
+    return not is_standard and any(service.kind for service in system.services.values())
+
+
+def _first_operations(system: SystemTable) -> dict[str, OperationTable]:
+    return next((service.operations for service in system.services.values() if service.operations), {})
+
+
+def _add_server_workload(data: TomlTable, draft: Experiment, server_class: SystemClass) -> None:
+    """Add the first workload of a tested server, and the checks that it promises to pass."""
+    kind = draft.workload.kind or next(iter(server_class.workloads), "")
+    if kind not in INTERFACES:
+        return
+    data["workload"].setdefault("kind", kind)
+    promises = draft.expect.promises
+    checks = promised_checks(kind, promises) if promises else DEFAULT_CHECKS.get(kind, ())
+    if kind.startswith("txn-"):
+        for server in service_tables(data["system"]).values():
+            checks += _isolation_checks(server, server_class)
+    data["expect"].setdefault("checks", list(checks))
+
+
+def _add_program_workload(data: TomlTable, draft: Experiment) -> None:
+    """Add the workload that fits the operations of the user's program, its mix of operations, and its checks."""
+    operations = set(_first_operations(draft.system))
+    kind = draft.workload.kind or next((kind for kind, fitting in INTERFACES.items() if fitting.fits(operations)), "")
+    if kind not in INTERFACES:
+        return
+    data["workload"].setdefault("kind", kind)
+    # The promised checks can be stricter: a queue that does not promise "at-least-once" must deliver only once.
+    if draft.expect.promises or _uses_default_plan(data):
+        data["expect"].setdefault("checks", list(promised_checks(kind, draft.expect.promises)))
+    else:
+        data["expect"].setdefault("checks", list(DEFAULT_CHECKS.get(kind, ())))
+
+    options = data["workload"].setdefault("options", {})
+    if not isinstance(options, dict):
+        return
+    if kind == "key-value" and "cas" in operations:
+        options.setdefault("cas", CAS_SHARE)
+    # A stepwise run holds back the dequeues before each fault, so its queue is full enough anyway.
+    if kind == "queue" and not data.get("stepwise", _uses_default_plan(data)):
+        options.setdefault("dequeues", DEQUEUE_SHARE)
+
+
+def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[str, ...]:
+    """Return the check for the isolation level that the service's options select, if any."""
+    try:
+        options = msgspec.convert(service.get("options", {}), system_class.Options)
+        level = system_class.isolation_level(options)
+    except msgspec.ValidationError:  # Validation reports invalid options.
+        return ()
+    return (level,) if level else ()
+
+
+# `[[faults]]`.
+
+
+def _uses_default_plan(data: TomlTable) -> bool:
+    return "faults" not in data and "script" not in data["workload"]
+
+
+def _add_default_plan(data: TomlTable, draft: Experiment, diagnostics: Diagnostics) -> None:
+    """Add the default faults, with the times and the rate that they need."""
+    if not draft.system.node_names():  # Validation reports that.
+        return
+    plan = default_plan(draft)
+    if not plan.faults:
+        diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
+    data["faults"] = plan.faults
+    data.setdefault("duration", duration_text(plan.duration_s))
+    if data.setdefault("stepwise", True):
+        # A stepwise run waits for the recovery from each fault, including the last. So it needs no `grace`.
+        data.setdefault("grace", "0s")
+
+    if not draft.has_own_requests:  # These get their rate in the warm-up.
+        data["workload"].setdefault("rate", DEFAULT_RATE)
+    if draft.workload.kind == "g-counter" and "counter-current" in draft.expect.checks:
+        # `settle` is the idle time before the final reads. A counter that is always current needs none to converge.
+        data.setdefault("settle", "0s")

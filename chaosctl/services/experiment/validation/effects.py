@@ -1,0 +1,195 @@
+"""Semantic checks of an application's scenario, and of the effects, outcomes and pending work in `[expect]`.
+
+The query of an effect lists the IDs of the operations that caused it. An *outcome* is a set of effects that belong
+together: an order is either paid, or paid and refunded. A *pending* query counts unfinished work, so that chaosctl can
+tell an effect that is late from one that is lost.
+
+    [expect.effects]
+    payment = { sql = "SELECT order_id FROM payments" }
+    refund = { sql = "SELECT order_id FROM refunds" }
+
+    [expect.outcomes]
+    paid = ["payment"]
+    refunded = ["payment", "refund"]
+"""
+
+from chaosctl.experiment.catalogue import LoadSystem
+from chaosctl.experiment.model import QUERY_SOURCES, QueryTable, ServiceTable, SystemTable
+from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.scope import Scope
+from chaosctl.services.experiment.placeholders import placeholders
+from chaosctl.services.experiment.validation.requests import check_placeholders
+
+APPLICATION_KEYS = ("effects", "outcomes", "pending", "deadline", "ignore", "accept")
+"""The keys of `[expect]` that only an application has."""
+
+SCENARIO_PLACEHOLDERS = ("url", "id")
+
+MISSING_REASON = "WHY"
+"""What the report prints in place of the reason, in the line that accepts a finding."""
+
+
+def check_application(scope: Scope) -> None:
+    """Report all errors that concern effects, including keys that need effects if there are none."""
+    experiment = scope.experiment
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
+    if diagnostics.has_error_at("system", "services") or diagnostics.has_error_at("expect"):
+        return
+
+    _check_scenario(scope)
+    has_requests = bool(system.operations() or experiment.workload.scenario)
+    if experiment.expect.effects and not has_requests:
+        example = 'operations.order = { post = "/orders/{id}" }'
+        problem = f"needs workload.scenario, or a service with operations, such as {example}."
+        diagnostics.add(("expect", "effects"), problem, at_key=True)
+    elif experiment.has_own_requests and has_requests:
+        for name in system.client_facing_services():
+            _check_operations(scope, name)
+        _check_effects(scope)
+        _check_outcomes(scope)
+        for finding, reason in experiment.expect.accept.items():
+            if not reason.strip() or reason == MISSING_REASON:
+                diagnostics.add(("expect", "accept", finding), "needs the reason why you accept this finding.")
+    elif experiment.expect.effects or experiment.workload.scenario:
+        diagnostics.add(("workload", "kind"), "cannot be chosen: clients send your `operations` or your `scenario`.")
+    else:
+        _reject_keys_without_effects(scope)
+
+
+def services_for(query: QueryTable, system: SystemTable, load_system: LoadSystem) -> list[str]:
+    """Return the services that can answer a query of `[expect]`. The query must have exactly one source, as `sql`."""
+    (source,) = query.sources()
+    return [name for name in system.replicas() if source in _sources_of(system.services[name], load_system)]
+
+
+def _sources_of(service: ServiceTable, load_system: LoadSystem) -> tuple[str, ...]:
+    if service.kind:
+        return tuple(load_system(service.kind).queries)
+    return ("command", "get") if service.serves_http else ("command",)
+
+
+def _check_scenario(scope: Scope) -> None:
+    """Check that one program gets the requests of the scenario, and that the keys for a scenario have one."""
+    workload = scope.experiment.workload
+    services = scope.experiment.system.services
+    entries = [name for name, service in services.items() if service.entry]
+    if not workload.scenario:
+        paths: list[KeyPath] = [("system", "services", name, "entry") for name in entries]
+        if workload.folder:
+            paths.append(("workload", "folder"))
+        for path in paths:
+            scope.diagnostics.add(path, "needs workload.scenario.", at_key=True)
+        return
+
+    path = ("workload", "scenario")
+    for placeholder in placeholders(workload.scenario):
+        if placeholder["name"] not in SCENARIO_PLACEHOLDERS:
+            problem = unknown_name_text("placeholder", placeholder["name"], SCENARIO_PLACEHOLDERS)
+            scope.diagnostics.add(path, f"{problem} Write {{{placeholder[0]}}} to pass the text on.")
+    serving = [name for name, service in services.items() if service.serves_http and not service.stub]
+    if not serving:
+        scope.diagnostics.add(path, 'needs a program with `ready`, such as "http://{listen:8080}/".', at_key=True)
+    elif len(entries) != 1 or entries[0] not in serving:
+        problem = f"needs entry = true in the one service that gets its requests. Valid: {join_names(serving)}."
+        scope.diagnostics.add(path, problem, at_key=True)
+
+
+def _reject_keys_without_effects(scope: Scope) -> None:
+    """Report the keys that mean nothing for a standard workload."""
+    experiment = scope.experiment
+    system = scope.experiment.system
+
+    given_keys = [key for key in APPLICATION_KEYS if getattr(experiment.expect, key)]
+    paths: list[KeyPath] = [("expect", key) for key in given_keys]
+    if experiment.has_own_requests:
+        paths.append(("workload", "kind"))
+    for name, service in system.services.items():
+        retried_operations = [operation for operation, request in service.operations.items() if request.retries]
+        paths += [("system", "services", name, "operations", operation, "retries") for operation in retried_operations]
+
+    for path in paths:
+        scope.diagnostics.add(path, "needs [expect.effects] or workload.scenario.", at_key=True)
+
+
+def _check_operations(scope: Scope, name: str) -> None:
+    """Check that the effects of each operation of a service can be told from those of others.
+
+    Effects are found by the ID of their operation. So the request must either send `{id}`, or say in `answer` where the
+    response has the ID that the application chose.
+    """
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
+    service = system.services[name]
+    effects = scope.experiment.expect.effects.values()
+    for operation, request in service.operations.items():
+        path = ("system", "services", name, "operations", operation)
+        is_name_taken = system.operations()[operation] is not request  # Of two with one name, it keeps the last.
+        if is_name_taken:
+            diagnostics.add(path, "another service has an operation of this name. Rename one.", at_key=True)
+        if request.missing is not None:
+            diagnostics.add((*path, "missing"), "has no meaning beside effects. Remove it.", at_key=True)
+
+        templates = [request.path_by_method(), request.body, request.headers, service.headers]
+        sends_id = "{id" in str(templates)  # Without the closing brace, to find `{id|base64}` too.
+        has_effects = any(effect.operation in (None, operation) for effect in effects)
+        if has_effects and not sends_id and not request.answer:
+            advice = "Send {id}, or set `answer` to the place of the ID. If it has no effects, set their `operation`."
+            diagnostics.add(path, f"has no ID. {advice}", at_key=True)
+
+
+def _check_effects(scope: Scope) -> None:
+    """Check the queries of the effects and of the pending work."""
+    expect = scope.experiment.expect
+    for name, effect in expect.effects.items():
+        path = ("expect", "effects", name)
+        _check_query(scope, effect, path)
+        if effect.queue is not None:
+            scope.diagnostics.add((*path, "queue"), "lists no IDs. It belongs to [expect.pending].", at_key=True)
+        if effect.operation is not None:
+            scope.check_operation(effect.operation, (*path, "operation"))
+    for name, query in expect.pending.items():
+        _check_query(scope, query, ("expect", "pending", name))
+
+
+def _check_outcomes(scope: Scope) -> None:
+    """Check that each outcome lists known effects of one operation."""
+    effects = scope.experiment.expect.effects
+    for name, effect_names in scope.experiment.expect.outcomes.items():
+        path = ("expect", "outcomes", name)
+        if unknown_names := [effect for effect in effect_names if effect not in effects]:
+            scope.diagnostics.add(path, unknown_name_text("effect", unknown_names[0], tuple(effects)))
+            continue
+
+        operations = {effects[effect].operation for effect in effect_names}
+        operations.discard(None)  # An effect of all operations fits any outcome.
+        if not effect_names:
+            scope.diagnostics.add(path, "needs an effect. Otherwise a lost operation would have this outcome.")
+        elif len(operations) > 1:
+            scope.diagnostics.add(path, "mixes the effects of different operations.")
+
+
+def _check_query(scope: Scope, query: QueryTable, path: KeyPath) -> None:
+    """Check that a query has one source, such as `sql`, and that it is clear which service answers it."""
+    diagnostics = scope.diagnostics
+    if len(query.sources()) != 1:
+        diagnostics.add(path, f"needs exactly one of {', '.join(QUERY_SOURCES)}.", at_key=True)
+        return
+
+    (source,) = query.sources()
+    candidates = services_for(query, scope.experiment.system, scope.catalogue.load_system)
+    if not candidates:
+        diagnostics.add((*path, source), "no service can answer this kind of query.", at_key=True)
+    elif query.service is None and len(candidates) > 1 and source != "command":  # A command uses the first program.
+        diagnostics.add(path, f"needs `service`. Valid: {join_names(candidates)}.", at_key=True)
+    elif query.service is not None and query.service not in candidates:
+        diagnostics.add((*path, "service"), unknown_name_text(f"service for `{source}`", query.service, candidates))
+
+    if query.get is not None and not query.get.startswith("/"):
+        diagnostics.add((*path, "get"), 'must be a path, such as "/payments".')
+    if query.database and query.redis is None:
+        diagnostics.add((*path, "database"), "needs `redis`.", at_key=True)
+    if query.answer and query.get is None:
+        diagnostics.add((*path, "answer"), "needs `get`.", at_key=True)
+    check_placeholders(scope, query.command or query.get, scope.service_placeholders(), (*path, source))

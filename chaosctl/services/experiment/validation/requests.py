@@ -1,0 +1,115 @@
+"""Semantic checks of the HTTP requests and placeholders of a service or an application.
+
+A request such as `{ put = "/kv/{key}", body = "{value}" }` is a template, and a misspelt placeholder would reach the
+service as plain text. So each one must be known before the run.
+
+Every template may use the placeholders of its node, such as `{name}`. The caller passes the others as `extra_names`:
+arguments of the operation such as "key", and addresses of other services such as "db:5432".
+"""
+
+import re
+from collections.abc import Sequence
+
+from chaosctl.experiment.model import HTTP_METHODS, RequestTable
+from chaosctl.experiment.suggestions import nearest_name, suggestion, unknown_name_text
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.options import reject_dates
+from chaosctl.experiment.validation.scope import Scope
+from chaosctl.experiment.values import children
+from chaosctl.services.experiment.placeholders import ADDRESS_WORDS, BASE64, PORT_ONLY, PROPERTY_WORDS, placeholders
+
+FINAL_STATUSES = range(200, 600)
+"""The HTTP statuses with which a response can end. Those from 100 to 199 only announce another response."""
+
+NODE_PLACEHOLDERS = (*ADDRESS_WORDS, *PROPERTY_WORDS)
+"""The placeholders that every template may use."""
+
+
+def check_request(scope: Scope, request: RequestTable, extra_names: Sequence[str], path: KeyPath) -> None:
+    """Check that a request has one method with a path, valid templates, and valid rules for its response."""
+    if len(request.path_by_method()) != 1:
+        scope.diagnostics.add(path, f"needs exactly one of {', '.join(HTTP_METHODS)}.", at_key=True)
+
+    public_names = [name for name in extra_names if name != "token"]  # Paths end up in logs.
+    for method, url_path in request.path_by_method().items():
+        if not url_path.startswith("/"):
+            scope.diagnostics.add((*path, method), 'must be a path, such as "/kv/{key}".')
+        check_placeholders(scope, url_path, public_names, (*path, method))
+
+    for key, template in (("body", request.body), ("headers", request.headers), ("success", request.success)):
+        check_placeholders(scope, template, extra_names, (*path, key))
+        reject_dates(template, (*path, key), scope.diagnostics)
+    _check_response_rules(scope, request, path)
+
+
+def check_ready(scope: Scope, ready: str | None, path: KeyPath) -> None:
+    """Check that `ready` is an address of the node itself."""
+    if ready is not None and not re.match(r"https?://\{(listen|self):[0-9]+\}(/|$)", ready):
+        scope.diagnostics.add(path, 'must be an address such as "http://{listen:8080}/health".')
+
+
+def check_placeholders(scope: Scope, template: object, extra_names: Sequence[str], path: KeyPath) -> None:
+    """Check that each placeholder in a TOML value is well-formed, and has a known name."""
+    if isinstance(template, str):
+        for placeholder in placeholders(template):
+            if problem := placeholder_error(placeholder, extra_names, path):
+                scope.diagnostics.add(path, problem)
+    for key, child in children(template):
+        check_placeholders(scope, child, extra_names, (*path, key))
+
+
+def _check_response_rules(scope: Scope, request: RequestTable, path: KeyPath) -> None:
+    """Check `answer`, `missing` and `same`, which say how to read the response."""
+    _, _, encoding = request.answer.partition("|")
+    if encoding not in ("", BASE64):
+        scope.diagnostics.add((*path, "answer"), unknown_name_text("encoding", encoding, (BASE64,)))
+    # `missing` says how a response shows that there is no value: by its status, or by having nothing at `answer`.
+    is_missing_valid = request.missing in FINAL_STATUSES or (request.missing == "absent" and bool(request.answer))
+    if request.missing is not None and not is_missing_valid:
+        scope.diagnostics.add((*path, "missing"), 'must be a status such as 404, or "absent" together with `answer`.')
+    if len(request.same) == 1:
+        scope.diagnostics.add((*path, "same"), "needs at least two places to compare.")
+
+
+def placeholder_error(placeholder: re.Match[str], extra_names: Sequence[str], path: KeyPath) -> str | None:
+    """Return the error in a placeholder of the form `{word:port|encoding}`, or None if it is valid."""
+    word, port, encoding = placeholder.group("word", "port", "encoding")
+    if service_addresses := [name for name in extra_names if name.startswith(f"{word}:")]:
+        return _service_address_error(placeholder, service_addresses)
+
+    if word not in (*extra_names, *NODE_PLACEHOLDERS):
+        return _unknown_placeholder_text(placeholder, extra_names)
+    needs_port = word in ADDRESS_WORDS
+    if needs_port != bool(port):
+        return f"write {{{word}:8080}}." if needs_port else f"write {{{word}}}."
+    if word == "peer" and not _is_argument_of_start(path):  # `{peer:8080}` repeats its argument for each other node.
+        return f"{placeholder[0]} repeats an argument of `start`. Write {{peers:{port}}}."
+    if encoding not in (None, BASE64):
+        return unknown_name_text("encoding", encoding, (BASE64,))
+    return None
+
+
+def _is_argument_of_start(path: KeyPath) -> bool:
+    """Return whether a path ends like ("system", "services", "api", "start", 2)."""
+    return path[-2] == "start"
+
+
+def _service_address_error(placeholder: re.Match[str], addresses: Sequence[str]) -> str | None:
+    """Return the error in a placeholder that names a service with these `addresses`, such as "db:5432", if any."""
+    if placeholder["name"] in addresses and placeholder["encoding"] in (None, PORT_ONLY):
+        return None
+    example = addresses[0]
+    return f"write {{{example}}}, or {{{example}|{PORT_ONLY}}} for the port."
+
+
+def _unknown_placeholder_text(placeholder: re.Match[str], extra_names: Sequence[str]) -> str:
+    """Return an error that suggests the closest name, or else says how to escape the braces."""
+    if placeholder["word"] == "token":
+        return "{token} needs `login`, and belongs in a header or body: paths end up in logs."
+    valid_names = (*extra_names, *NODE_PLACEHOLDERS)
+    # In `{dv:5432}`, the port belongs to a service, so we compare "dv:5432" with the addresses and suggest "db:5432".
+    # In `{lisen:8080}` it does not, so we compare only "lisen" and suggest "listen".
+    has_known_port = any(address.endswith(f":{placeholder['port']}") for address in extra_names)
+    name = placeholder["name"] if has_known_port else placeholder["word"]
+    escape_hint = "" if nearest_name(name, valid_names) else f" For the text itself, write {{{placeholder[0]}}}."
+    return f"unknown placeholder {{{name}}}.{suggestion(name, valid_names)}{escape_hint}"

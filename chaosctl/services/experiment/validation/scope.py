@@ -1,0 +1,229 @@
+"""The scope of services: what they demand of the whole file. service_keys.py checks the table of each one.
+
+Not every fault and network setting can be applied to a service. chaosctl carries the requests of clients as whole
+messages, but the traffic between the nodes only as TCP streams or IP packets. So `loss = 0.1` between nodes needs
+`network = "packets"`, and a client has no connection that could be reset. If the file names the `endpoints` of nodes
+that already run, only a fault of the kind "command" can reach them.
+
+This package cannot import the kinds of faults, so the keys that only some of them have are read with `getattr`.
+"""
+
+from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.model import Experiment, FaultTable, Match
+from chaosctl.experiment.placement import place_services
+from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.fault_order import has_end
+from chaosctl.experiment.validation.scope import SUBJECT_KEYS, Scope, Selection, undeclared_text, unknown_leader_text
+from chaosctl.experiment.values import TomlTable
+from chaosctl.services.experiment.connections import affects_clients, packet_settings, ports_of, transport_of
+from chaosctl.services.experiment.defaults import add_service_defaults
+from chaosctl.services.experiment.validation.requests import check_placeholders
+from chaosctl.services.experiment.validation.service_keys import check_service
+from chaosctl.services.experiment.workloads import PROMISES, promises_for
+
+_NO_DUPLICATES = "cannot affect the requests of clients: the service would have to do them twice."
+_NEEDS_START = "needs `start`: chaosctl did not start the nodes at these `endpoints`."
+
+
+class ServicesScope(Scope):
+    """`[system.services]`. Their names are the roles."""
+
+    own_keys = (
+        ("system", "environment"),
+        ("system", "skip"),
+        ("system", "allow"),
+        ("system", "scenario_network"),
+        ("stepwise",),
+        ("expect", "promise"),
+    )
+
+    def __init__(
+        self, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
+    ) -> None:
+        super().__init__(experiment, catalogue, diagnostics, selection)
+        system = experiment.system
+        self._transport = transport_of(experiment)
+        self._has_endpoints = any(service.endpoints for service in system.services.values())
+        server_class = catalogue.find_system(system.tested_server and system.tested_server.kind)
+        self._tests_known_server = server_class is not None
+
+        self.roles = tuple(system.nodes_by_service_role())
+        self.has_labels = experiment.is_application
+        self.can_ask_service_for_leader = server_class.has_leader() if server_class else system.has_leader_request
+        if experiment.workload.scenario:  # Only a run shows its requests.
+            self.operations = None
+        elif system.operations():
+            self.operations = tuple(system.operations())
+
+    @classmethod
+    def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+        add_service_defaults(data, catalogue, diagnostics)
+
+    def check_subject(self) -> None:
+        self._check_promises()
+        self._check_stepwise()
+        system = self.experiment.system
+        for key in ("skip", "scenario_network"):
+            if getattr(system, key) and not system.compose:
+                self.diagnostics.add(("system", key), SUBJECT_KEYS["system", key], at_key=True)
+        starts_programs = any(service.start or service.container for service in system.services.values())
+        for key in ("environment", "allow"):
+            if getattr(system, key) and not starts_programs:
+                self.diagnostics.add(("system", key), SUBJECT_KEYS["system", key], at_key=True)
+        if len(system.services) != 1 and self.diagnostics.has_error_at("system", "services"):
+            return  # Services refer to each other, so one invalid table would cause follow-up errors in the others.
+
+        check_placeholders(self, system.environment, self.service_placeholders(), ("system", "environment"))
+        for name in system.services:
+            check_service(self, name)
+        if not system.client_facing_services() and not self.experiment.workload.scenario:
+            advice = 'Add workload.scenario, or operations.order = { post = "/orders/{id}" }.'
+            self.diagnostics.add(("system", "services"), f"no service gets requests. {advice}", at_key=True)
+        self._check_network()
+        self._check_labels()
+
+    def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
+        self.reject_pattern_values(fault, path)
+        if self._has_endpoints and fault.kind != "command":
+            self.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
+            return
+        if self.experiment.system.compose and getattr(fault, "disk", "keep") != "keep":
+            self.diagnostics.add((*path, "disk"), "does not apply to a container, which keeps its files in a crash.")
+        self._check_affected_traffic(fault, path)
+
+    def _check_status(self, fault: FaultTable, path: KeyPath) -> None:
+        """Check that a status fault aims at something that the proxy can answer."""
+        if self._transport == "packets" or not self.has_labels:
+            self.diagnostics.add((*path, "kind"), 'needs an application with network = "streams".')
+            return
+        selector = fault.when if fault.selects_only_its_trigger() else getattr(fault, "match", None) or fault
+        label = getattr(selector, "message", None) or ""
+        if "answer to " in label or label in self._client_messages():
+            problem = 'answers a call of one service to another. Name its label, such as "POST /pay" or "SMTP message".'
+            self.diagnostics.add(path, problem, at_key=True)
+
+    def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
+        messages = self._client_messages()
+        if messages and word not in messages and not (may_be_label and self.has_labels):
+            problem = undeclared_text("It", "message", word, messages)
+            self.diagnostics.add(path, f"chaosctl sees only the requests of clients to a service. {problem}")
+
+    def check_leader(self, word: str, path: KeyPath) -> None:
+        if not self.can_ask_service_for_leader:
+            remedy = "`term_led`" if self._tests_known_server else "a `leader` request to the service"
+            self.diagnostics.add(path, f"{unknown_leader_text(word)} Or add {remedy}.")
+
+    def service_placeholders(self) -> tuple[str, ...]:
+        system = self.experiment.system
+        if not system.has_named_programs or system.compose:  # Containers reach each other by their host names.
+            return ()
+        addresses = []
+        for name in system.replicas():
+            service = system.services[name]
+            if not service.kind or self.catalogue.find_system(service.kind):  # An unknown server has no ports.
+                addresses += [f"{name}:{port}" for port in ports_of(service, system, self.catalogue.load_system)]
+        return tuple(addresses)
+
+    def serving_nodes(self) -> tuple[str, ...]:
+        return place_services(self.experiment.system).serving_nodes
+
+    def _client_messages(self) -> tuple[str, ...]:
+        """Return the types of the requests of clients and of their answers, or () if the file has no operations."""
+        operations = self.experiment.system.operations()
+        return (*operations, *(f"{name}_ok" for name in operations), "error") if operations else ()
+
+    def _check_promises(self) -> None:
+        """Check that the weaker guarantees in `expect.promise` fit the workload."""
+        experiment = self.experiment
+        path = ("expect", "promise")
+        valid_names = promises_for(experiment.workload.kind or "")
+        for name in experiment.expect.promises:
+            if name not in PROMISES:
+                self.diagnostics.add(path, unknown_name_text("promise", name, valid_names))
+            elif name not in valid_names:
+                advice = " Or set `times` of an effect." if experiment.expect.effects else ""
+                problem = f'"{name}" does not fit these operations. Valid: {join_names(valid_names)}.'
+                self.diagnostics.add(path, problem + advice)
+
+    def _check_stepwise(self) -> None:
+        """Check that `stepwise` faults can run one at a time: each must start by itself, happen once, and end.
+
+        Trials are stepwise too, but have rules of their own in faults.py.
+        """
+        if not self.experiment.stepwise or self.experiment.trials:
+            return
+        problem = "with `stepwise`, a fault needs `at` or `when`, a `duration`, and no `every`, `count` or `after`."
+        for number, fault in enumerate(self.experiment.faults):
+            repeats = fault.every or fault.count
+            has_own_start = (fault.at or fault.when) and not fault.after
+            if repeats or not has_own_start or not has_end(self, fault):
+                self.diagnostics.add(("faults", number), problem, at_key=True)
+
+    def _check_network(self) -> None:
+        """Report settings such as `loss` unless chaosctl carries packets, and duplicates of the requests of clients."""
+        experiment = self.experiment
+        for path in packet_settings(experiment):
+            if self._has_endpoints:
+                if path[0] != "faults":  # `check_fault` has better advice for faults.
+                    self.diagnostics.add(path, _NEEDS_START, at_key=True)
+            elif experiment.system.compose:
+                self.diagnostics.add(path, "does not apply to containers. Use a reset with `probability`.", at_key=True)
+            elif self._transport == "streams":
+                problem = 'needs network = "packets" in a service. Use a reset with `probability` for TCP streams.'
+                self.diagnostics.add(path, problem, at_key=True)
+        if experiment.network.regions and self._has_endpoints:
+            self.diagnostics.add(("network", "regions"), _NEEDS_START, at_key=True)
+        for number, rule in enumerate(experiment.network.links):
+            if rule.duplicate and rule.selects_clients:
+                self.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)
+
+    def _check_labels(self) -> None:
+        """Report what needs the labels of messages between services, if these travel as packets."""
+        experiment = self.experiment
+        services = experiment.system.services
+        if len(services) == 1 or self._transport != "packets":
+            return
+        problem = 'needs labels, which messages have only with network = "streams".'
+        if experiment.trials:
+            name = next(name for name, service in services.items() if service.network)
+            self.diagnostics.add(("system", "services", name, "network"), f"following one request {problem}")
+            return
+        for number, fault in enumerate(experiment.faults):
+            for selector in (fault, fault.when, getattr(fault, "match", None)):
+                if getattr(selector, "message", None) not in (None, *self._client_messages()):
+                    self.diagnostics.add(("faults", number), problem, at_key=True)
+
+    def _check_affected_traffic(self, fault: FaultTable, path: KeyPath) -> None:
+        """Report a fault that does not suit the traffic which it selects.
+
+        Between the nodes of a single service, chaosctl sees only streams or packets. So a fault that names a message
+        type can only mean the requests of clients. In an application, it also sees the messages between the services.
+        """
+        match = getattr(fault, "match", None)
+        selects_messages = bool(match or getattr(fault, "message", None))
+        hits_single_messages = self.has_labels and selects_messages
+        if fault.needs_connections and affects_clients(fault) and not hits_single_messages:
+            self.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
+        is_on_packets = self._transport == "packets"
+        if fault.kind == "half-open" and is_on_packets:
+            self.diagnostics.add((*path, "kind"), 'needs network = "streams". Use a partition with a power cut.')
+        if getattr(fault, "burst", None) and (is_on_packets or not self.has_labels):
+            self.diagnostics.add((*path, "burst"), 'needs an application with network = "streams".', at_key=True)
+        if fault.kind == "status":
+            self._check_status(fault, path)
+        label = getattr(match or fault, "message", None)
+        if fault.holds_messages() and self.has_labels and label not in (None, *self._client_messages()):
+            problem = f'needs `amount` to delay "{label}", because between services only a whole link is held.'
+            self.diagnostics.add(path, f"{problem} Or select that link with `from` and `to` alone.", at_key=True)
+        if fault.kind == "duplicate" and affects_clients(fault):
+            self.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
+
+        if isinstance(match, Match) and match.message is None:
+            if self.has_labels:
+                meaning = 'a label such as "INSERT payments"'
+            else:
+                meaning = "a client's operation: chaosctl sees no single messages between the nodes of a service"
+            problem = f"needs `message`, {meaning}."
+            self.diagnostics.add((*path, "match"), f"{problem} Or use `from` and `to`.", at_key=True)

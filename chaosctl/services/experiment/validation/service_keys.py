@@ -1,0 +1,332 @@
+"""Semantic checks of the table of one service: a `_Server` or a `_Program`.
+
+One of four keys defines a service, and decides which other keys it may have:
+
+    kind = "etcd"                             # A system that chaosctl knows. It needs no commands or requests.
+    start = ["./kvd", "{listen:8080}"]        # The user's program, which chaosctl starts.
+    endpoints = ["http://10.0.0.1:8080"]      # The user's program, which already runs.
+    container = { service = "api" }           # A service of a Compose project, which may also have a `kind`.
+
+Clients send a program's `operations`. Either their names fit a standard workload, as `read` and `write` do, or
+`[expect.effects]` says what each one must cause.
+"""
+
+import re
+from collections.abc import Iterable
+
+from chaosctl.experiment.catalogue import SystemClass
+from chaosctl.experiment.model import APPLICATION_WORKLOAD, ServiceTable, is_client
+from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.options import check_options
+from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, Scope
+from chaosctl.services.experiment.connections import transport_of
+from chaosctl.services.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
+from chaosctl.services.experiment.validation.files import check_files
+from chaosctl.services.experiment.validation.requests import check_placeholders, check_ready, check_request
+from chaosctl.services.experiment.workloads import INTERFACES, STANDARD_OPERATIONS, Interface
+from chaosctl.support.masking import expand, references
+
+START_KEYS = ("start", "folder", "ready", "environment", "files")
+"""The keys that say how chaosctl starts a node."""
+
+HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "ca_file", "tls_name")
+"""The keys that say how clients use a node."""
+
+HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
+"""The workloads that clients can send as HTTP requests."""
+
+ONCE_KEYS = ("once", "after", "start", "container", "folder", "environment", "files", "start_timeout")
+"""The only keys of a program that runs once, such as a migration."""
+
+MEMBER_PLACEHOLDERS = ("address", "name", "number")
+"""The placeholders that the template in `member` may use."""
+
+ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
+
+SERVER_URL_SYNTAX = re.compile(r"[\w+]+://([^/@\[\]]*@)?[\w.-]*(:[0-9]{1,4}|:[1-5][0-9]{4})?(/.*)?")
+
+
+def check_service(scope: Scope, name: str) -> None:
+    """Report the errors in the table of one service."""
+    has_kind = scope.experiment.system.services[name].kind is not None
+    service = _Server(scope, name) if has_kind else _Program(scope, name)
+    service.check_shared_keys()
+    service.check_own_keys()
+
+
+def is_reserved_name(name: str) -> bool:
+    """Return whether a name is already a target of faults or a placeholder. The name of a service becomes both."""
+    return name in (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token") or is_client(name)
+
+
+class _Service:
+    """The table of a service under validation, with the checks that apply to any service."""
+
+    def __init__(self, scope: Scope, name: str) -> None:
+        self.scope = scope
+        self.diagnostics = scope.diagnostics
+        self.system = scope.experiment.system
+        self.workload = scope.experiment.workload
+        self.name = name
+        self.table = self.system.services[name]
+
+    def check_shared_keys(self) -> None:
+        self._check_name()
+        if len(self.system.services) == 1:
+            self._check_only_service()
+        else:
+            self._check_beside_others()
+        self._check_after()
+        if self.system.compose:
+            self._check_container()
+        else:
+            self.reject_keys(("container", "url", "before_start"), "needs `system.compose`.")
+
+    def path(self, *keys: str | int) -> KeyPath:
+        return ("system", "services", self.name, *keys)
+
+    def reject_keys(self, keys: Iterable[str], problem: str) -> None:
+        """Report `problem` at each of these keys that differs from its default."""
+        for key in keys:
+            if getattr(self.table, key) != ServiceTable.model_fields[key].get_default():
+                self.diagnostics.add(self.path(key), problem, at_key=True)
+
+    def _check_name(self) -> None:
+        # A placeholder such as {db:5432} cannot have a hyphen, but containers need no placeholders.
+        syntax = r"[A-Za-z][\w-]{0,62}" if self.system.compose else r"[A-Za-z]\w{0,39}"
+        if is_reserved_name(self.name):
+            self.diagnostics.add(self.path(), f'"{self.name}" is a reserved name. Use another one.', at_key=True)
+        elif not re.fullmatch(syntax, self.name, re.ASCII):
+            problem = 'is not a valid name. Use letters, digits and "_", such as "mail_worker".'
+            self.diagnostics.add(self.path(), problem, at_key=True)
+
+    def _check_only_service(self) -> None:
+        self.reject_keys(("once", "stub", "leave_out"), "needs other services, in [system.services].")
+        nodes = self.scope.nodes
+        if nodes and not self.table.once and self.table.replicas not in (None, len(nodes)):
+            self.diagnostics.add(self.path("replicas"), "differs from `system.nodes`. Remove one of them.")
+
+    def _check_beside_others(self) -> None:
+        self.reject_keys(("endpoints",), "cannot stand beside services that chaosctl starts.")
+        transport = transport_of(self.scope.experiment)
+        if self.table.once:
+            other_keys = [key for key in ServiceTable.model_fields if key not in ONCE_KEYS]
+            self.reject_keys(other_keys, "cannot stand beside `once`.")
+        elif self.table.network not in (None, transport):
+            problem = f'is "{transport}" for another service, and all share one network.'
+            self.diagnostics.add(self.path("network"), problem)
+
+    def _check_after(self) -> None:
+        after = self.table.after
+        if after is None:
+            return
+        programs = [name for name, table in self.system.services.items() if table.ready]
+        if not self.table.once:
+            self.diagnostics.add(self.path("after"), "needs once = true.", at_key=True)
+        elif after not in programs:
+            self.diagnostics.add(self.path("after"), f"must be a program with `ready`.{suggestion(after, programs)}")
+
+    def _check_container(self) -> None:
+        table = self.table
+        keys_of_processes = ("start", "after", "folder", "files", "endpoints", "network", "settings")
+        self.reject_keys(keys_of_processes, "does not apply to a container. Change the Compose file instead.")
+        # chaosctl lists only services that exist, so the user has written or changed this table.
+        if table.container and not set(table.container.needs) <= self.system.services.keys():
+            self.diagnostics.add(self.path("container"), "is set by chaosctl. Remove it.", at_key=True)
+        if table.url and not (table.kind and SERVER_URL_SYNTAX.fullmatch(table.url)):
+            problem = 'must be the URL of a server, such as "postgresql://app:secret@db/shop".'
+            self.diagnostics.add(self.path("url"), problem)
+        if self.system.tested_server:
+            self.diagnostics.add(("system", "compose"), "has only a server. chaosctl needs a program that uses it.")
+
+
+class _Server(_Service):
+    """A service with a `kind`. The class that this names must support the network, the nodes and the options."""
+
+    def check_own_keys(self) -> None:
+        kind = self.table.kind or ""
+        server_class = self.scope.catalogue.find_system(kind)
+        if server_class is None:
+            self.diagnostics.add(self.path("kind"), unknown_name_text("system", kind, self.scope.catalogue.systems))
+            return
+
+        problem = "cannot stand beside `kind`, which already describes the system."
+        self.reject_keys((*START_KEYS, *HTTP_KEYS, "member", "stub", "entry", "before_start"), problem)
+        advice = " The server's own settings belong in `settings`."
+        check_options(server_class.Options, self.table.options, self.path("options"), self.diagnostics, advice)
+        self._check_settings(server_class.fixed_settings)
+
+        is_one_node = len(self.system.replicas().get(self.name, [self.name])) == 1
+        if not server_class.is_cluster and not is_one_node:
+            self.diagnostics.add(self.path("replicas"), f"must be 1: nodes of {kind} would not know each other.")
+        # If the class names a network, its cluster works with no other.
+        network = server_class.defaults.get("network", self.table.network)
+        if self.table.network != network and (self.system.tested_server or not is_one_node):
+            self.diagnostics.add(self.path("network"), f'must be "{network}" for this system.')
+        if self.system.tested_server:
+            self._check_workloads(server_class)
+
+    def _check_settings(self, fixed: dict[str, str]) -> None:
+        for name, value in self.table.settings.items():
+            path = self.path("settings", name)
+            self.table.setting_places[name] = self.diagnostics.place_of(path)
+            if (option := fixed.get(name.replace("-", "_"))) is not None:
+                advice = f"Use options.{option}." if option else "Remove it."
+                self.diagnostics.add(path, f"is set by chaosctl. {advice}", at_key=True)
+            elif not re.fullmatch(r"\w[\w.-]*", name):
+                self.diagnostics.add(
+                    path, 'must be the bare name of a setting, such as "max_connections".', at_key=True
+                )
+            elif not (isinstance(value, str | int | float) and str(value).isprintable()):
+                self.diagnostics.add(path, "must be a number, a boolean or one line. Write a name with dots in quotes.")
+
+    def _check_workloads(self, server_class: SystemClass) -> None:
+        """Check that the workloads of the class exist, and include that of the experiment."""
+        supported = server_class.workloads
+        if not supported:
+            problem = f"{server_class.__name__} has no `workloads`, so it can only serve your programs."
+            self.diagnostics.add(self.path("kind"), problem)
+        elif invalid := [name for name in supported if name not in INTERFACES]:
+            problem = unknown_name_text("workload", invalid[0], tuple(INTERFACES))
+            self.diagnostics.add(self.path("kind"), f"{server_class.__name__}.workloads: {problem}")
+        elif self.workload.kind not in (None, *supported):
+            problem = f'this system cannot have the workload "{self.workload.kind}". Valid: {join_names(supported)}.'
+            self.diagnostics.add(("workload", "kind"), problem)
+
+
+class _Program(_Service):
+    """The user's program. It must say how it starts and, if clients talk to it, how they send their workload."""
+
+    def __init__(self, scope: Scope, name: str) -> None:
+        super().__init__(scope, name)
+        self._addresses = scope.service_placeholders()
+        self._shared_placeholders = ("token", *self._addresses) if self.table.login else self._addresses
+        """Every request after the login may have these."""
+
+    def check_own_keys(self) -> None:
+        self.reject_keys(("options", "settings"), "needs `kind`, the system that has them.")
+        for key in ("start", "folder", "ready", "environment"):
+            check_placeholders(self.scope, getattr(self.table, key), self._addresses, self.path(key))
+        check_files(self.scope, self.table, self.path("files"))
+        check_ready(self.scope, self.table.ready, self.path("ready"))
+        self._check_headers()
+        self._check_login_leader_and_setup()
+        self._check_member_template()
+        if not self._has_error():  # An invalid key would also count as missing.
+            if self.table.endpoints is None:
+                self._require_start()
+            else:
+                self._check_endpoints(self.table.endpoints)
+        has_clients = self.name in self.system.client_facing_services()
+        if has_clients and not self._has_error("kind") and not self._has_error("operations"):
+            self._check_operations()
+
+    def _has_error(self, *keys: str) -> bool:
+        return self.diagnostics.has_error_at(*self.path(*keys))
+
+    # How it starts.
+
+    def _require_start(self) -> None:
+        """Require the keys with which chaosctl starts a program and finds out that it is ready."""
+        table = self.table
+        if table.start is None and table.container is None:
+            advice = 'Or name the `kind` of a server, such as "postgresql", or `endpoints` that already run.'
+            self.diagnostics.add(self.path("start"), f"is missing. {advice}", at_key=True)
+        if table.ready is None and (table.operations or table.setup or table.leader):
+            problem = 'is missing. A service with requests needs `ready`, such as "http://{listen:8080}/health".'
+            self.diagnostics.add(self.path("ready"), problem, at_key=True)
+
+    def _check_endpoints(self, endpoints: list[str]) -> None:
+        """Require one valid endpoint per node, and no key that is about starting nodes."""
+        if conflicting := [key for key in (*START_KEYS, "setup", "network") if getattr(self.table, key)]:
+            problem = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
+            self.diagnostics.add(self.path(conflicting[0]), problem, at_key=True)
+        for number, endpoint in enumerate(endpoints):
+            address = expand(endpoint)
+            has_unset_variable = bool(references(address))  # Only `chaosctl run` needs the environment.
+            if not has_unset_variable and not ENDPOINT_SYNTAX.fullmatch(address):
+                problem = 'must be an address without a path, such as "http://10.0.0.1:8080".'
+                self.diagnostics.add(self.path("endpoints", number), problem)
+        if self.scope.nodes is not None and len(self.scope.nodes) != len(endpoints):
+            self.diagnostics.add(self.path("replicas"), f"must be {len(endpoints)}, one for each endpoint.")
+
+    def _check_member_template(self) -> None:
+        """Check the template for one node in a list such as `{members:7000}`."""
+        path = self.path("member")
+        for match in placeholders(self.table.member):
+            if match["name"] not in MEMBER_PLACEHOLDERS:
+                hint = suggestion(match["word"], MEMBER_PLACEHOLDERS)
+                self.diagnostics.add(path, f"unknown placeholder {match[0]}.{hint}")
+        if "{address}" not in self.table.member:
+            self.diagnostics.add(path, 'must contain {address}, such as "{name}=http://{address}".')
+
+    # Its requests, and the workload that sends them.
+
+    def _check_headers(self) -> None:
+        """Check the headers that all requests share. They may use the placeholders of any operation."""
+        if self.workload.kind in HTTP_WORKLOADS:
+            arguments = {name for operation in self.table.operations for name in self._arguments_of(operation)}
+            names = (*sorted(arguments), *self._shared_placeholders)
+            check_placeholders(self.scope, self.table.headers, names, self.path("headers"))
+
+    def _check_login_leader_and_setup(self) -> None:
+        table = self.table
+        if table.login and not self._has_error("login"):
+            check_request(self.scope, table.login, extra_names=(), path=self.path("login"))
+        if table.leader and not self._has_error("leader"):
+            check_request(self.scope, table.leader, self._shared_placeholders, self.path("leader"))
+        if not self._has_error("setup"):
+            for number, request in enumerate(table.setup):
+                check_request(self.scope, request, self._shared_placeholders, self.path("setup", number))
+
+    def _check_operations(self) -> None:
+        """Check that the file names or implies a workload for services, and has valid requests for it."""
+        kind = self.workload.kind
+        if kind is None:
+            self._report_unknown_operations()
+        elif kind in HTTP_WORKLOADS:
+            interface = INTERFACES.get(kind)
+            if interface:
+                self._check_interface(interface)
+            for name, request in self.table.operations.items():
+                if interface is None or name in interface.operations:
+                    names = (*self._arguments_of(name), *self._shared_placeholders)
+                    check_request(self.scope, request, names, self.path("operations", name))
+        elif kind in self.scope.catalogue.workloads:  # tables.py reports an unknown one.
+            problem = f'a service cannot have the workload "{kind}". Valid: {join_names(tuple(INTERFACES))}.'
+            self.diagnostics.add(("workload", "kind"), problem)
+
+    def _report_unknown_operations(self) -> None:
+        """Report operations that nothing could judge: they have no effects, and fit no workload."""
+        advice = 'Or say in [expect.effects] what they must cause, such as order = { sql = "SELECT key FROM orders" }.'
+        unknown_names = [name for name in self.table.operations if name not in STANDARD_OPERATIONS]
+        misspelt_names = [name for name in unknown_names if nearest_name(name, STANDARD_OPERATIONS)]
+        for name in misspelt_names:
+            problem = unknown_name_text("operation", name, STANDARD_OPERATIONS)
+            self.diagnostics.add(self.path("operations", name), f"{problem} {advice}", at_key=True)
+        if misspelt_names:
+            return
+
+        choices = "; ".join(f"{join_names(interface.operations)} ({name})" for name, interface in INTERFACES.items())
+        problem = "do not fit together" if self.table.operations else "are missing"
+        message = f"{problem}. Choose those of one workload: {choices}. {advice}"
+        self.diagnostics.add(self.path("operations"), message, at_key=True)
+
+    def _check_interface(self, interface: Interface) -> None:
+        """Check that the operations are exactly those that the workload sends."""
+        kind = self.workload.kind
+        path = self.path("operations")
+        for name in self.table.operations:
+            if name not in interface.operations:
+                self.diagnostics.add((*path, name), f"{kind} has no such operation. Remove it.", at_key=True)
+        for name in interface.operations:
+            # Clients send an optional operation if the option of the same name gives it a share: `cas = 0.2`.
+            is_sent = name not in interface.optional or self.workload.options.get(name)
+            if is_sent and name not in self.table.operations:
+                self.diagnostics.add(path, f"{name} is missing: clients of {kind} use it.", at_key=True)
+
+    def _arguments_of(self, operation: str) -> tuple[str, ...]:
+        """Return the placeholders that the workload fills in for an operation."""
+        interface = INTERFACES.get(self.workload.kind or "")
+        return (*interface.arguments_by_operation.get(operation, ()), "id") if interface else ("id",)

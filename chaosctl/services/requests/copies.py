@@ -1,0 +1,234 @@
+"""A scenario under load: each time that the workload chooses the operation `SCENARIO`, a new copy of it runs.
+
+A copy sends several requests that depend on each other, such as "create a cart, fill it, pay". So:
+
+- Recovery looks at whole copies: after a fault, a new one must pass at each replica. A copy stays with its replica.
+- Metrics count each copy with the same requests, which the warm-up has learned. If it gives up after "create a cart",
+  the other two count as failed too. Further requests, such as retries and polls, are probes and do not count.
+  Otherwise an outage would cost one request per copy, and a copy that polls for lost work would improve availability.
+"""
+
+from collections import Counter
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import partial
+
+import trio
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned
+from chaosctl.analysis.history.records import Operation
+from chaosctl.experiment.model import WorkloadTable
+from chaosctl.runner.health import Health
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.services.requests.relay import Relay, is_from_scenario
+from chaosctl.services.requests.scenario import MAX_REQUESTS, Copy, Request
+from chaosctl.services.requests.scenario_output import failed_assertion
+from chaosctl.services.requests.workload import SCENARIO
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
+
+MAX_COPIES = 16
+"""Each copy is a process on the machine of the application. Beyond this number, only probes start."""
+
+WARM_UP_COPIES = 3
+
+SLOW_FACTOR = 5
+"""A copy is ended when it has taken this multiple of its usual time, and two timeouts of a request."""
+
+POLL_NS = 5 * NS_PER_MS
+
+_Place = tuple[str, int]
+"""The name of a request, and how many with that name its copy has sent, itself included."""
+
+
+@dataclass
+class _CopyLog:
+    """What one copy has sent, and what went wrong."""
+
+    sent: Counter[str] = field(default_factory=Counter)
+    errors: list[str] = field(default_factory=list)
+    """The requests that got a server error or no answer, each with what it got."""
+    outage_statuses: dict[_Place, int] = field(default_factory=dict)
+    """The statuses of those errors."""
+    hang: str = ""
+    """Why chaosctl has ended the copy, if it has."""
+
+
+@dataclass
+class Copies:
+    """Runs the copies for `Clients`, and tells `health` how they end. `hang_ns` is how long one may be silent."""
+
+    settings: WorkloadTable
+    relay: Relay
+    clients: Clients
+    health: Health
+    journal: Journal
+    clock: RunClock
+    nursery: trio.Nursery
+    hang_ns: int
+    running_count: int = 0
+    _usual_requests: Counter[str] = field(default_factory=Counter)
+    """The requests, by name, that every copy of the warm-up has sent."""
+    _usual_refusals: set[int] = field(default_factory=set)
+    """The statuses 4xx that the warm-up has seen. Others count as failed: a 401 may mean that a database is down."""
+    _expected: dict[_Place, int] = field(default_factory=dict)
+    """The statuses such as 429 or 503 that the scenario asserts."""
+    _max_length_s: float = float("inf")
+
+    def join_load(self) -> None:
+        """Have the clients hand over each `SCENARIO`. From now on, `health` hears of whole copies."""
+        self.clients.on_outcome.remove(self.health.saw_outcome)
+        self.clients.on_outcome.append(self._saw_outcome)
+        self.clients.delegate = self
+
+    def _saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
+        """Tell `health` about the operations of the file. A request of a scenario cannot be probed by itself."""
+        if not is_from_scenario(invocation):
+            self.health.saw_outcome(invocation, node, sent_ns, row)
+
+    async def warm_up(self, nodes: tuple[str, ...]) -> None:
+        """Run copies one after the other, and learn their requests. Raises RunError if the scenario is not usable."""
+        for number in range(max(WARM_UP_COPIES, len(nodes))):
+            node = nodes[number % len(nodes)]
+            since_ns = self.clock.now_ns()
+            with closing(self._new_copy(node)) as copy:
+                log = await self._serve(copy, node, is_probe=False)
+                if number == 0 and copy.exit_status == 0 and log.outage_statuses:
+                    await self._learn_expected(log, node)
+                    self._usual_requests = log.sent
+                    continue  # The next copy shows the errors that are left.
+                self._require_usable(copy, log, is_first=number == 0)
+                self._tell_health(copy, log, node, since_ns)
+            self._usual_requests = self._usual_requests & log.sent if number else log.sent
+        usual_s = (self.clock.now_ns() - since_ns) / NS_PER_S
+        self._max_length_s = SLOW_FACTOR * usual_s + 2 * self.settings.timeout
+        self.journal.event(ScenarioLearned, request_count=self._usual_requests.total())
+
+    async def _learn_expected(self, log: _CopyLog, node: str) -> None:
+        """Learn which errors of a copy that passed are expected: the scenario fails with a success in their place."""
+        for place, status in log.outage_statuses.items():
+            with closing(self._new_copy(node)) as copy:
+                await self._serve(copy, node, is_probe=True, feigned_success=place)
+                if copy.exit_status:
+                    self._expected[place] = status
+
+    def _require_usable(self, copy: Copy, log: _CopyLog, *, is_first: bool) -> None:
+        if log.hang:
+            raise copy.hang_error(log.hang)
+        if log.errors:
+            advice = "Mend the application, or raise workload.timeout"
+            raise copy.error(f"fails without any fault: {log.errors[0]}", advice)
+        copy.require_passed(is_first=is_first)
+        if not log.sent:
+            raise copy.silence_error()
+
+    # For `Clients`.
+
+    def takes(self, invocation: Invocation) -> bool:
+        return invocation.f == SCENARIO
+
+    def start(self, invocation: Invocation, node: str) -> None:
+        """Start a copy, unless too many run."""
+        if self.running_count >= MAX_COPIES and not invocation.probe:
+            self.skip(node, f"{MAX_COPIES} copies of the scenario were still running")
+            return
+        self.running_count += 1
+        self.nursery.start_soon(self._run_and_count, invocation, node)
+
+    def skip(self, node: str, why: str) -> None:
+        """Record the requests of a copy that was due, but does not start."""
+        self._record_unsent(self._usual_requests, node, why)
+
+    async def _run_and_count(self, invocation: Invocation, node: str) -> None:
+        await self.run(node, is_probe=invocation.probe)
+        self.running_count -= 1
+        if invocation.probe:
+            self.clients.pending_probes -= 1
+
+    # One copy.
+
+    async def run(self, node: str, *, is_probe: bool = False) -> bool:
+        """Run a copy to its end, and return whether it has passed."""
+        since_ns = self.clock.now_ns()
+        with closing(self._new_copy(node)) as copy:
+            log = await self._serve(copy, node, is_probe=is_probe)
+            has_passed = self._tell_health(copy, log, node, since_ns)
+        if not has_passed and not is_probe:
+            self._record_unsent(self._usual_requests - log.sent, node, "the scenario did not get that far")
+        return has_passed
+
+    def _new_copy(self, node: str) -> Copy:
+        return Copy(self.settings, self.nursery, partial(self.relay.tunnel, node), self.relay.guard)
+
+    async def _serve(self, copy: Copy, node: str, *, is_probe: bool, feigned_success: _Place | None = None) -> _CopyLog:
+        """Pass on each request at once, until the copy ends or hangs."""
+        log = _CopyLog()
+        refusals = sorted(self._usual_refusals) if self.journal.has_begun else None
+
+        async def pass_on(request: Request, place: _Place, *, is_extra: bool) -> None:
+            request.expected = [self._expected[place]] if place in self._expected else []
+            answer = await self.relay.send(request, node, is_probe=is_probe or is_extra, refusals=refusals)
+            response = answer.response
+            if response is None or (response.is_outage and response.status not in request.expected):
+                log.errors.append(f"{request.name} got {answer.text}")
+                log.outage_statuses |= {place: response.status} if response else {}
+            elif answer.row.refused:
+                self._usual_refusals.add(response.status)
+            request.respond(replace(response, status=200) if response and place == feigned_success else response)
+
+        with trio.move_on_after(self._max_length_s) as time_limit:
+            async with trio.open_nursery() as requests:
+                while not log.hang and await self._has_next_request(copy, log):
+                    request = copy.requests.popleft()
+                    log.sent[request.name] += 1
+                    is_extra = self.journal.has_begun and log.sent[request.name] > self._usual_requests[request.name]
+                    requests.start_soon(
+                        partial(pass_on, request, (request.name, log.sent[request.name]), is_extra=is_extra)
+                    )
+                    if log.sent.total() > MAX_REQUESTS:
+                        log.hang = f"it had not ended after {MAX_REQUESTS} requests"
+        if time_limit.cancelled_caught:
+            log.hang = f"it had not ended after {self._max_length_s:.0f} s"
+        return log
+
+    async def _has_next_request(self, copy: Copy, log: _CopyLog) -> bool:
+        def is_silent() -> bool:
+            return not copy.requests and copy.exit_status is None
+
+        await self.clock.wait_while(is_silent, timeout_ns=self.hang_ns + to_ns(self.settings.timeout), poll_ns=POLL_NS)
+        if is_silent():
+            log.hang = f"it sent no request for {self.hang_ns / NS_PER_S:g} s, and did not end"
+        return bool(copy.requests)
+
+    def _tell_health(self, copy: Copy, log: _CopyLog, node: str, since_ns: int) -> bool:
+        """Report a copy as one operation, and return whether it has passed.
+
+        One that fails although all its requests were answered counts as refused. So a control run without faults tells
+        whether it has only used something up (control_run.py).
+        """
+        row = Operation(index=0, time=self.clock.now_ns(), process=0, type="ok", f=SCENARIO, node=node)
+        if why := _why_failed(copy, log):
+            row.type, row.error, row.refused = "fail", [why], not log.errors
+            if self.journal.has_begun:  # Before that, `choose_rate` may overload the application on purpose.
+                self.journal.event(CopyFailed, node=node, why=why)
+        self.health.saw_outcome(Invocation(SCENARIO, node=node), node, since_ns, row)
+        return row.type == "ok"
+
+    def _record_unsent(self, requests: Counter[str], node: str, why: str) -> None:
+        for name in requests.elements():
+            self.clients.record_not_sent(Invocation(name, node=node), why)
+
+
+def _why_failed(copy: Copy, log: _CopyLog) -> str:
+    """Return why a copy has failed, or "" if it has passed. A server error counts even if the scenario ignores it."""
+    if log.errors:
+        return log.errors[0]
+    if log.hang:
+        return log.hang
+    if copy.exit_status:
+        output = copy.last_output()
+        return f"it ended with status {copy.exit_status}" + (f": {failed_assertion(output)}" if output else "")
+    return ""

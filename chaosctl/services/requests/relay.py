@@ -1,0 +1,150 @@
+"""Sends one request to an application and awaits its answer, for trials and for the copies of a scenario under load.
+
+The HTTP request of a scenario may be long, and may hold secrets that must stay out of the message log. So the client's
+message only names a file with the request, and another one to which the adapter writes the response.
+"""
+
+import time
+from contextlib import suppress
+from itertools import count
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+import msgspec
+import trio
+
+from chaosctl.analysis.history.records import Operation
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.runtimes.supervisor import REQUEST_FILE_PREFIX
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.services.adapter.http.messages import Response
+from chaosctl.services.requests.logs import LogMark
+from chaosctl.services.requests.scenario import Request
+from chaosctl.services.requests.scenario_guard import ScenarioGuard
+from chaosctl.services.requests.workload import ApplicationWorkload
+from chaosctl.services.servers.queries import TunnelRequest
+
+
+class Reply(NamedTuple):
+    """How a request ended."""
+
+    status: str
+    """The status of HTTP, or "no answer". An operation of the file has "ok", "refused" or "error"."""
+    row: Operation
+    response: Response | None
+    is_cut_off: bool = False
+    """Whether chaosctl has stopped waiting for it."""
+
+    @property
+    def text(self) -> str:
+        return "no answer within workload.timeout" if self.is_cut_off else self.status
+
+    @property
+    def outage_status(self) -> int:
+        """Its status if that usually means an outage, as 429 and 503 do, or else 0."""
+        return self.response.status if self.response and self.response.is_outage else 0
+
+    @property
+    def is_error(self) -> bool:
+        """Whether it is neither a success nor the "no" of a healthy application."""
+        return not self.row.is_answer
+
+
+class Relay:
+    """Has the clients send each request, so that it is an operation of the history, and faults apply to it."""
+
+    def __init__(
+        self, workload: ApplicationWorkload, clients: Clients, members: Members, timeout_s: float, guard: ScenarioGuard
+    ) -> None:
+        self.has_tunnelled = False
+        self.guard = guard
+        self._timeout_s = timeout_s
+        self._workload = workload
+        self._clients = clients
+        self._members = members
+        self._file_numbers = count()
+
+    async def send(
+        self,
+        request: Request,
+        node: str,
+        *,
+        is_probe: bool = False,
+        refusals: list[int] | None = None,
+        patience_s: float = 0,
+    ) -> Reply:
+        """Send a request once. Metrics ignore a probe.
+
+        `refusals` are the statuses with which a healthy application says "no" to a scenario. Default: nearly all 4xx.
+        A request of a scenario waits for `patience_s` beyond `workload.timeout`.
+        """
+        request.log_mark = LogMark(self._members)
+        if request.http is None:
+            row = await self._clients.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
+            return Reply("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
+
+        name = f"{REQUEST_FILE_PREFIX}{next(self._file_numbers)}"
+        file = self._members.data_directory(node).with_name(name).absolute()
+        response_file = file.with_suffix(".response")
+        file.write_bytes(msgspec.msgpack.encode(request.http))
+        request.is_under_way, sent_s = True, time.monotonic()
+        try:
+            extra = {
+                "file": str(file),
+                "response_file": str(response_file),
+                "refusals": refusals,
+                "expected": request.expected,
+                "patience_s": patience_s,
+            }
+            invocation = self._workload.of_scenario(request.name, request.key, node, extra)
+            row = await self._clients.complete(
+                msgspec.structs.replace(invocation, probe=is_probe, patience_s=patience_s)
+            )
+            # The adapter may have got a response that a fault has then kept from the client.
+            has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))
+            request.is_cut_off = not has_response and time.monotonic() - sent_s >= self._timeout_s
+            if not has_response:
+                return Reply("no answer", row, None, request.is_cut_off)
+            response = msgspec.msgpack.decode(response_file.read_bytes(), type=Response)
+            return Reply(str(response.status), row, response)
+        finally:
+            request.is_under_way = False
+            file.unlink()
+            response_file.unlink(missing_ok=True)
+
+    async def tunnel(self, node: str, scenario: trio.SocketStream, first_bytes: bytes) -> bool:
+        """Pass a connection on to a node, without faults, until a side closes it. Return whether the node has lasted.
+
+        Only the adapter is in the application's network, so it fetches the connection at a Unix socket.
+        """
+        self.has_tunnelled = True
+        incarnation = self._members.by_name[node].incarnation
+        # Not below TMPDIR, because the path of a socket must be short.
+        with TemporaryDirectory(dir="/tmp") as folder, trio.socket.socket(trio.socket.AF_UNIX) as listener:
+            await listener.bind(f"{folder}/socket")
+            listener.listen()
+            self._members.send_control(node, TunnelRequest(f"{folder}/socket"))
+            with trio.move_on_after(self._timeout_s) as wait:
+                accepted, _address = await listener.accept()
+        if wait.cancelled_caught:
+            return False
+        async with trio.SocketStream(accepted) as adapter, trio.open_nursery() as nursery:
+            nursery.start_soon(_pass_on, scenario, adapter, first_bytes)
+            await _pass_on(adapter, scenario, b"")
+            nursery.cancel_scope.cancel()
+        return self._members.is_listening(node) and self._members.by_name[node].incarnation == incarnation
+
+
+def is_from_scenario(invocation: Invocation) -> bool:
+    """Return whether `Relay.send` has made this operation for an HTTP request of a scenario."""
+    return "file" in (invocation.extra or ())
+
+
+async def _pass_on(sender: trio.SocketStream, receiver: trio.SocketStream, first_bytes: bytes) -> None:
+    with suppress(trio.BrokenResourceError):
+        await receiver.send_all(first_bytes)
+        async for data in sender:
+            await receiver.send_all(data)
+    with suppress(trio.BrokenResourceError):
+        await receiver.send_eof()

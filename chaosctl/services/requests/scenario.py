@@ -1,0 +1,347 @@
+"""Runs the scenario, a command that sends HTTP requests. A *copy* is one run of it, and plays one user.
+
+    scenario --> BASE_URL, a port of this copy --> the runner --> adapter --> the application
+
+Each copy has its own port and its own ID. A request waits here until the runner passes it on, so the runner decides the
+order of the requests of all copies. It may also send one twice. The scenario gets only one response to each.
+
+Under Compose, each copy also has its own network, in which the project's published HTTP port is that port.
+"""
+
+import os
+import re
+import secrets
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from urllib.parse import urlsplit
+
+import h11
+import msgspec
+import trio
+
+from chaosctl.experiment.model import WorkloadTable
+from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES, RelayedRequest, Response
+from chaosctl.services.experiment.placeholders import fill_text
+from chaosctl.services.linux.addresses import Address
+from chaosctl.services.linux.scenario_network import Forward, network_for_copy
+from chaosctl.services.requests.logs import FailsWithoutFault, LogMark
+from chaosctl.services.requests.scenario_guard import ScenarioGuard
+from chaosctl.services.requests.scenario_output import excerpt
+from chaosctl.services.traffic.http import SAFE_METHODS, idempotency_key
+from chaosctl.services.traffic.labels import mask_name
+from chaosctl.support.errors import BadInput, RunError
+from chaosctl.support.masking import expand, mask_bytes
+from chaosctl.support.process_tree import ancestor_variables, is_waiting, signal_group
+
+MAX_CONNECTIONS = 256
+
+MAX_REQUESTS = 1000
+"""A scenario that sends more counts as one that never ends."""
+
+MAX_OUTPUT_BYTES = 65_536
+"""How much of the end of a scenario's output is searched for its failure."""
+
+CONNECTION_HEADERS = frozenset(
+    {b"connection", b"keep-alive", b"transfer-encoding", b"content-length", b"expect", b"upgrade", b"accept-encoding"}
+)
+"""They describe one connection, and are not passed on to the next."""
+
+_GRAPHQL_OPERATION = re.compile(r"(?:(?:^|[}\n])\s*(query|mutation)\b\s*(\w*)[^{]{0,2000}|^\s*)\{\s*(\w+)")
+
+Tunnel = Callable[[trio.SocketStream, bytes], Awaitable[bool]]
+"""`Relay.tunnel` for one node."""
+
+
+@dataclass(eq=False)
+class Request:
+    """A request of a scenario, or an operation of the file."""
+
+    name: str
+    """Such as `POST /orders/*/pay`: the same in every copy."""
+    key: str
+    """The ID of its copy, or of the operation."""
+    http: RelayedRequest | None = None
+    """None for an operation, which the adapter builds from the file."""
+    is_idempotent: bool = False
+    """Whether sending it again must change nothing: it has `retries`, or an idempotency key."""
+    is_query: bool = False
+    """Whether it is a query of GraphQL, and no mutation."""
+    expected: list[int] = field(default_factory=list)
+    """The statuses, such as 429, that are no outage because the scenario expects them."""
+    response: Response | None = None
+    is_cut_off: bool = False
+    """Whether `workload.timeout` has ended its last attempt."""
+    is_under_way: bool = False
+    """Whether it waits for the application. At any other time before its response, it waits for chaosctl."""
+    log_mark: LogMark | None = None
+    """The moment at which it was last sent."""
+    _is_answered: trio.Event = field(default_factory=trio.Event)
+
+    @property
+    def is_safe(self) -> bool:
+        """Whether it promises to change nothing. It may still do so, and may be sent more or less often."""
+        return self.is_query or (self.http is not None and self.http.method in SAFE_METHODS)
+
+    @property
+    def is_answered(self) -> bool:
+        return self._is_answered.is_set()
+
+    def respond(self, response: Response | None) -> None:
+        """Give the scenario a response, unless it has one. With None, close its connection."""
+        if not self.is_answered:
+            self.response = response
+            self._is_answered.set()
+
+    async def wait_for_response(self) -> Response | None:
+        await self._is_answered.wait()
+        return self.response
+
+
+class Copy:
+    """One run of the scenario. It serves its port in `nursery` until `close`. Raises RunError if it cannot start."""
+
+    def __init__(self, workload: WorkloadTable, nursery: trio.Nursery, tunnel: Tunnel, guard: ScenarioGuard) -> None:
+        # A letter first, to be a valid name everywhere. A digit next, so that labels show the ID as `*`.
+        self.id = f"u{secrets.randbelow(10)}{secrets.token_hex(7)}"
+        self.requests: deque[Request] = deque()
+        """Those that have arrived, and that the runner has not taken yet."""
+        self.abandoned_request: Request | None = None
+        """The first whose connection the scenario has closed before the response, as after a timeout of its own."""
+        self._was_kept_waiting = False
+        self._all_requests: deque[Request] = deque(maxlen=MAX_REQUESTS)
+        self.has_lost_websocket = False
+        """Whether a crash has closed one. Few tests expect that."""
+        self._has_websocket = False
+        self._tunnel = tunnel
+        self._guard = guard
+        self._last_request: Request | None = None
+        self._first_failed_request: Request | None = None
+        self._scope = trio.CancelScope()
+        self._output = tempfile.TemporaryFile()  # noqa: SIM115 - until `close`.
+        self._network = network = network_for_copy()
+        address = Address("127.0.0.1", network.http_listeners[0].getsockname()[1])
+        url = f"http://{address.host}:{address.port}"
+        own_variables = {"BASE_URL": url, "CHAOSCTL_ID": self.id, "no_proxy": "127.0.0.1,localhost"}
+        environment = {**os.environ, **network.environment, **own_variables, **ancestor_variables(os.getpid())}
+        command = [fill_text(word, {"url": url, "id": self.id}) for word in workload.scenario or []]
+        words = expand(command, variables=environment)
+        if setpriv := shutil.which("setpriv"):  # It ends the scenario even if the supervisor is killed with us.
+            words = [setpriv, "--pdeathsig", "KILL", "--", *words]
+
+        def popen() -> subprocess.Popen[bytes]:
+            return subprocess.Popen(
+                [*network.command_prefix, *words],
+                cwd=workload.folder,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=self._output,
+                stderr=self._output,
+                start_new_session=True,
+            )
+
+        try:
+            self._process = guard.start(popen, address)
+        except OSError as error:
+            network.close()
+            raise RunError(f"workload.scenario cannot start: {error.strerror}.") from error
+        nursery.start_soon(self._accept)
+
+    @property
+    def exit_status(self) -> int | None:
+        return self._process.poll()
+
+    def is_busy(self) -> bool:
+        """Return whether a thread of the scenario runs, or waits for a core, a disk or the guard."""
+        return self._guard.keeps_a_copy_waiting() or not is_waiting(self._process.pid)
+
+    def close(self) -> None:
+        """End the scenario, with all its processes."""
+        signal_group(self._process.pid, signal.SIGKILL)
+        self._process.wait()
+        self._scope.cancel()
+        self._output.close()
+
+    def last_output(self) -> list[str]:
+        """Return the lines around the failure that the scenario has printed, or else the last ones."""
+        size = os.fstat(self._output.fileno()).st_size
+        data = os.pread(self._output.fileno(), MAX_OUTPUT_BYTES, max(0, size - MAX_OUTPUT_BYTES))
+        return excerpt(mask_bytes(data).decode(errors="replace"))
+
+    def require_passed(self, *, is_first: bool) -> None:
+        """Raise RunError if this copy, which has met no fault, has ended with an error."""
+        status = self.exit_status
+        if status and is_first:
+            advice = "It must pass" if self._last_request else "It must send to $BASE_URL, and pass"
+            raise self.error(f"fails without any fault, with status {status}", advice)
+        if status:
+            advice = "Name all that it creates after $CHAOSCTL_ID, and create shared data in `setup`"
+            raise self.error(f"passes once, but fails with status {status} when it runs again", advice)
+
+    def silence_error(self) -> RunError | BadInput:
+        if self._has_websocket:
+            return BadInput(
+                "workload.scenario uses only a WebSocket. chaosctl passes that on, but tests only HTTP requests. "
+                "Add one that changes data."
+            )
+        advice = (
+            "It probably calls the application in its own process, as TestClient, Django's client and supertest do. "
+            "It must send HTTP to $BASE_URL, which is {url} in its arguments: see docs/your-application.md"
+        )
+        return self.error("sends no request", advice)
+
+    def hang_error(self, why: str) -> RunError:
+        return self.error(f"hangs: {why}", "It must send its requests to $BASE_URL, and end")
+
+    def error(self, problem: str, advice: str) -> RunError:
+        """Return the error for a scenario that is not usable, with its output, and the logs of a failed request."""
+        text = self._own_doing() or f"workload.scenario {problem}. {advice}."
+        if self._network.note and not self._first_failed_request:
+            text += f" {self._network.note}"
+        if output := self.last_output():
+            text += "\n  ".join([" It printed:", *output])
+        text = "\n".join([text, *self._guard.refusals])
+        request = self._first_failed_request or (self._last_request if self.exit_status else None)
+        return FailsWithoutFault(text, request.log_mark) if request else RunError(text)
+
+    def _own_doing(self) -> str:
+        """Return how chaosctl has made this copy fail, or ""."""
+        if cut := next((request for request in self._all_requests if request.is_cut_off), None):
+            return f"{cut.name} took longer than workload.timeout, so chaosctl cut it off. Raise workload.timeout."
+        if self.abandoned_request and self._was_kept_waiting:
+            return (
+                f"chaosctl kept the answer to {self.abandoned_request.name} while it waited for work in the "
+                "background, and workload.scenario stopped waiting. Raise the timeout of the scenario's HTTP client."
+            )
+        return ""
+
+    # The HTTP server at its port.
+
+    async def _accept(self) -> None:
+        handlers: dict[socket.socket, Forward] = dict.fromkeys(self._network.http_listeners, self._serve)
+        with closing(self._network), self._scope:
+            async with trio.open_nursery() as nursery:
+                for listening_socket, handle in (handlers | self._network.other_listeners).items():
+                    nursery.start_soon(_accept_at, listening_socket, handle, nursery)
+
+    async def _serve(self, stream: trio.SocketStream) -> None:
+        connection = h11.Connection(h11.SERVER)
+        with suppress(h11.ProtocolError, trio.BrokenResourceError):
+            while http := await _receive(stream, connection):
+                if isinstance(http, bytes):
+                    self._has_websocket = True
+                    if not await self._tunnel(stream, http):
+                        self.has_lost_websocket = True
+                    break
+                request = _as_request(http, self.id)
+                self.requests.append(request)
+                self._all_requests.append(request)
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._notice_giving_up, stream, request)
+                    response = await request.wait_for_response()
+                    nursery.cancel_scope.cancel()
+                self._last_request = request
+                if response is None or response.is_outage:
+                    self._first_failed_request = self._first_failed_request or request
+                if response is None:
+                    break
+                await stream.send_all(_encode(response, connection))
+                connection.start_next_cycle()  # Raises if the scenario has asked to close.
+
+    async def _notice_giving_up(self, stream: trio.SocketStream, request: Request) -> None:
+        with suppress(OSError):
+            if await stream.socket.recv(1, socket.MSG_PEEK):
+                return
+        if not self.abandoned_request:
+            self.abandoned_request = request
+            self._was_kept_waiting = not request.is_under_way
+
+
+async def _accept_at(listening_socket: socket.socket, handle: Forward, nursery: trio.Nursery) -> None:
+    free_connections = trio.Semaphore(MAX_CONNECTIONS)
+
+    async def serve(stream: trio.SocketStream) -> None:
+        async with stream:
+            await handle(stream)
+        free_connections.release()
+
+    async with trio.SocketListener(trio.socket.from_stdlib_socket(listening_socket)) as listener:
+        while True:
+            await free_connections.acquire()
+            nursery.start_soon(serve, await listener.accept())
+
+
+def _as_request(http: RelayedRequest, copy_id: str) -> Request:
+    path = mask_name(urlsplit(http.target).path.encode())
+    has_key = idempotency_key((name.encode(), b"set") for name in http.headers) is not None
+    kind, operation = _graphql_operation(http.body)
+    name = f"{http.method} {path} {operation}".rstrip()
+    return Request(name, copy_id, http, is_idempotent=has_key, is_query=kind == "query")
+
+
+def _graphql_operation(body: bytes) -> tuple[str, str]:
+    """Return "query" or "mutation", and the name of the operation or its first field. Both are "" for other bodies."""
+    try:
+        request = msgspec.json.decode(body, type=_GraphQlRequest)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        return "", ""
+    operations = [match.groups("") for match in _GRAPHQL_OPERATION.finditer(request.query)]
+    for kind, name, first_field in operations:
+        if request.operationName in (None, "", name):
+            return kind or "query", mask_name((name or first_field).encode())
+    return "", ""
+
+
+class _GraphQlRequest(msgspec.Struct):
+    query: str
+    operationName: str | None = None  # noqa: N815 - as in GraphQL.
+
+
+async def _receive(stream: trio.SocketStream, connection: h11.Connection) -> RelayedRequest | bytes | None:
+    """Return the next request, the first bytes of a WebSocket, or None if the connection ends or it is too long."""
+    head: h11.Request | None = None
+    body = bytearray()
+    while len(body) <= MAX_RESPONSE_BYTES:
+        match connection.next_event():
+            case h11.Request() as event if dict(event.headers).get(b"upgrade", b"").lower() == b"websocket":
+                return h11.Connection(h11.CLIENT).send(event) + connection.trailing_data[0]
+            case h11.Request() as event:
+                head = event
+                if connection.they_are_waiting_for_100_continue:
+                    await stream.send_all(connection.send(h11.InformationalResponse(status_code=100, headers=[])))
+            case h11.Data(data=data):
+                body += data
+            case h11.EndOfMessage() if head:
+                headers = {
+                    name.decode(): value.decode("latin-1")
+                    for name, value in head.headers.raw_items()
+                    if name.lower() not in CONNECTION_HEADERS
+                }
+                # The adapter's client would wait for the body of a response to HEAD.
+                method = "GET" if head.method == b"HEAD" else head.method.decode()
+                return RelayedRequest(method, head.target.decode(), headers, bytes(body))
+            case h11.NEED_DATA:
+                connection.receive_data(await stream.receive_some())
+            case _:
+                break
+    return None
+
+
+def _encode(response: Response, connection: h11.Connection) -> bytes:
+    """Return a response, whose body the adapter has decompressed."""
+    left_out = CONNECTION_HEADERS | {b"content-encoding"}
+    headers = [(name, value.encode("latin-1")) for name, value in response.headers.items() if name not in left_out]
+    headers += [(b"set-cookie", cookie.encode("latin-1")) for cookie in response.cookies]
+    if response.status != HTTPStatus.NO_CONTENT:
+        headers.append((b"content-length", b"%d" % len(response.body)))
+    data = connection.send(h11.Response(status_code=response.status, headers=headers))
+    with suppress(h11.LocalProtocolError):  # A response to HEAD has no body.
+        data += connection.send(h11.Data(response.body)) + connection.send(h11.EndOfMessage())
+    return data

@@ -1,0 +1,161 @@
+"""Finds and signals a process with all its descendants.
+
+A crash or a pause must reach every process of a node. A signal to the process group would miss those that have left it,
+as daemons and the children of PostgreSQL do. So this module follows the parent-child links.
+
+An *orphan* has lost its parent. Linux can keep it in the tree. macOS gives it to process 1, so there we know it by its
+process group or by a variable that it has inherited. A daemon that drops both is not found.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+
+from chaosctl.support.capabilities import PR_SET_PDEATHSIG, access_to_process
+from chaosctl.support.libc import call_libc
+
+PR_SET_CHILD_SUBREAPER = 36
+"""An option of prctl(2)."""
+
+BUSY_STATES = ("R", "D", "U")
+"""The states of a thread that runs or wants to run, and of one that waits for a disk on Linux and macOS. See ps(1)."""
+
+
+def signal_tree(root: int, signal_number: int) -> None:
+    """Signal a process and its descendants.
+
+    All are stopped first, because a child that is forked during the search would miss the signal. They stay stopped, so
+    this is meant for SIGKILL, SIGSTOP and SIGCONT.
+    """
+    if signal_number != signal.SIGCONT:
+        _stop_tree(root)
+    for pid in descendants(root):
+        _send_signal(pid, signal_number)
+    _send_signal(root, signal_number)
+
+
+def kill_and_clear(root: int, timeout_s: float) -> None:
+    """Kill a process. Its descendants get some time to clean up, even if they are stopped, and are then killed too."""
+    _send_signal(root, signal.SIGSTOP)
+    left = descendants(root)
+    _send_signal(root, signal.SIGKILL)
+    for pid in left:
+        _send_signal(pid, signal.SIGCONT)
+    deadline_s = time.monotonic() + timeout_s
+    while (left := list(filter(parent_of, left))) and time.monotonic() < deadline_s:
+        time.sleep(0.05)
+    for pid in left:
+        signal_tree(pid, signal.SIGKILL)
+
+
+def signal_group(leader: int, signal_number: int) -> None:
+    """Signal a process group, if it still has members."""
+    with suppress(ProcessLookupError, PermissionError):  # macOS gives EPERM for a group of zombies.
+        os.killpg(leader, signal_number)
+
+
+def signal_when_orphaned(signal_number: int) -> None:
+    """Have this process signalled when its parent ends. macOS cannot do that."""
+    if sys.platform == "linux":
+        call_libc("prctl", PR_SET_PDEATHSIG, signal_number, 0, 0, 0)
+
+
+def adopt_orphans() -> None:
+    """Keep the daemons that our children start among our `descendants`."""
+    os.environ.update(ancestor_variables(os.getpid()))
+    if sys.platform == "linux":
+        with suppress(OSError):  # QEMU refuses, when it runs an image for another processor.
+            call_libc("prctl", PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def ancestor_variables(ancestor: int) -> dict[str, str]:
+    """Return the environment by which `orphans_of` knows the descendants of a process."""
+    return {f"CHAOSCTL_ANCESTOR_{ancestor}": "1"}
+
+
+def orphans_of(ancestor: int, *, with_group: bool = False) -> Iterator[int]:
+    """Yield the orphans that have the variables of a process, or are in its group. None is older than the caller."""
+    own_start_s = psutil.Process().create_time()
+    variables = ancestor_variables(ancestor).items()
+    for process in psutil.process_iter():
+        with suppress(psutil.Error, OSError):
+            if process.pid == ancestor or process.create_time() < own_start_s or process.ppid() != 1:
+                continue
+            is_related = (with_group and os.getpgid(process.pid) == ancestor) or variables <= process.environ().items()
+            if is_related and process.status() != psutil.STATUS_ZOMBIE:
+                yield process.pid
+
+
+def descendants(root: int) -> list[int]:
+    """Return the ids of all children of a process, of their children, and so on."""
+    pids = [root]
+    if Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children").exists():  # 40 times as fast as psutil's scan.
+        for pid in pids:  # Breadth first: the list grows during the loop.
+            pids += [int(word) for text in _read_thread_files(pid, "children") for word in text.split()]
+    else:
+        pids += orphans_of(root, with_group=True)
+        for pid in tuple(pids):
+            with suppress(psutil.Error):
+                pids += [child.pid for child in psutil.Process(pid).children(recursive=True)]
+    return pids[1:]
+
+
+def is_waiting(root: int) -> bool:
+    """Return whether no thread of a process or its descendants runs, wants to run, or waits for a disk.
+
+    The runner takes this as a sign that a program has finished starting and waits for its input.
+    """
+    pids = [root, *descendants(root)]
+    # psutil does not help: on Linux it sees only the first thread, and on macOS it calls every process running.
+    if sys.platform == "linux":
+        states = [stat.rpartition(") ")[2] for pid in pids for stat in _read_thread_files(pid, "stat")]
+    else:
+        command = ["/bin/ps", "-o", "state=", "-p", ",".join(map(str, pids))]
+        states = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
+    return not any(state.startswith(BUSY_STATES) for state in states)
+
+
+def parent_of(pid: int) -> int:
+    """Return the parent's pid, or 0 if the process has no parent or has exited."""
+    with suppress(psutil.Error):
+        return psutil.Process(pid).ppid()
+    return 0
+
+
+def open_files(pids: Iterable[int]) -> Iterator[tuple[str, str | None]]:
+    """Yield the path and the mode, such as "r", of each regular file that is open. macOS does not tell the mode."""
+    for pid in pids:
+        with suppress(psutil.Error, OSError):  # It has ended, or belongs to another user.
+            with access_to_process(pid):
+                files = psutil.Process(pid).open_files()
+            yield from ((file.path, getattr(file, "mode", None)) for file in files)
+
+
+def _stop_tree(root: int) -> None:
+    """Stop a process and its descendants. They can fork until they are stopped, so search until none is new."""
+    _send_signal(root, signal.SIGSTOP)
+    stopped: set[int] = set()
+    while running := set(descendants(root)) - stopped:
+        for pid in running:
+            _send_signal(pid, signal.SIGSTOP)
+        stopped |= running
+
+
+def _read_thread_files(pid: int, file: str) -> Iterator[str]:
+    """Yield the content of a /proc file for each thread of a process. Threads that exit meanwhile are skipped."""
+    with suppress(OSError):
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with suppress(OSError):
+                yield Path(f"/proc/{pid}/task/{thread}/{file}").read_text(errors="replace")
+
+
+def _send_signal(pid: int, signal_number: int) -> None:
+    with suppress(ProcessLookupError):
+        os.kill(pid, signal_number)
