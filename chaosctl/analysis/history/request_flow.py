@@ -25,8 +25,8 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow, MessageRow
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.normal import bare_name, is_like
 from chaosctl.applications.records.trials import Sampled, Trial, TrialEnded, WarmedUp
+from chaosctl.applications.reference.behavior import bare_name, is_like
 
 CLIENT = "client"
 

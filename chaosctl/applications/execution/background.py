@@ -10,9 +10,9 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from chaosctl.applications.execution.client import MessageKind
-from chaosctl.applications.execution.samples import MIN_WORK_PAUSE_NS, Sampler
-from chaosctl.applications.oracle.normal import is_among
+from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Sampler
 from chaosctl.applications.records.trials import Change
+from chaosctl.applications.reference.behavior import is_among
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S

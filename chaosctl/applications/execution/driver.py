@@ -27,13 +27,13 @@ from chaosctl.applications.execution.background import Background
 from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.failover import Failover
+from chaosctl.applications.execution.harness import Sampler, WaitingCopies
 from chaosctl.applications.execution.injection import Injection
 from chaosctl.applications.execution.late_work import LateWork
+from chaosctl.applications.execution.more_references import Order, Resampler
 from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.execution.probes import Probes, needs_probes
 from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.execution.resampling import Order, Resampler
-from chaosctl.applications.execution.samples import Sampler, WaitingCopies
 from chaosctl.applications.execution.stacks import StackWatcher
 from chaosctl.applications.execution.warm_up import MAX_OUTCOME_ATTEMPTS, Lessons, WarmUpRun
 from chaosctl.applications.oracle.judge import Judgement

@@ -15,8 +15,8 @@ from itertools import dropwhile
 
 import trio
 
+from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Sampler
 from chaosctl.applications.execution.playback import Step
-from chaosctl.applications.execution.samples import MIN_WORK_PAUSE_NS, Sampler
 from chaosctl.applications.records.trials import CLIENTS, KnownLock, Trial, UsualMessage
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.requests.relay import Reply

@@ -10,8 +10,8 @@ the message, so that a second request runs in the middle of the first:
 import trio
 
 from chaosctl.applications.execution.failover import Failover
+from chaosctl.applications.execution.harness import Sampler, WaitingCopies
 from chaosctl.applications.execution.holds import Hold
-from chaosctl.applications.execution.samples import Sampler, WaitingCopies
 from chaosctl.applications.oracle.symptoms import Symptom
 from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, TracedId, Trial
 from chaosctl.experiment.model import FaultTable

@@ -19,12 +19,12 @@ from collections.abc import Iterator
 from functools import partial
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
+from chaosctl.applications.execution.harness import AFTERMATH_NS, Sampler
 from chaosctl.applications.execution.injection import Injection
-from chaosctl.applications.execution.resampling import UNSAMPLED_LEADER
-from chaosctl.applications.execution.samples import AFTERMATH_NS, Sampler
+from chaosctl.applications.execution.more_references import UNSAMPLED_LEADER
 from chaosctl.applications.oracle.causes import suspect_of
-from chaosctl.applications.oracle.normal import is_among
 from chaosctl.applications.oracle.symptoms import Symptom
+from chaosctl.applications.reference.behavior import is_among
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.support.units import NS_PER_S, to_ns
 

@@ -20,10 +20,10 @@ from typing import NamedTuple
 import trio
 
 from chaosctl.applications.execution.changes import FLEETING_S
+from chaosctl.applications.execution.harness import Sampler
 from chaosctl.applications.execution.playback import Step
-from chaosctl.applications.execution.samples import Sampler
-from chaosctl.applications.oracle.normal import is_among
 from chaosctl.applications.records.trials import Cell, Change, KnownLock, KnownRequest, UsualMessage, WarmUp
+from chaosctl.applications.reference.behavior import is_among
 from chaosctl.faults.network.labelled import LabelledMessage
 
 MAX_READINGS = 8

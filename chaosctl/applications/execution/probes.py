@@ -9,8 +9,8 @@ from collections.abc import Callable
 from contextlib import closing
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
+from chaosctl.applications.execution.harness import Sampler
 from chaosctl.applications.execution.playback import Diverged, Step
-from chaosctl.applications.execution.samples import Sampler
 from chaosctl.applications.oracle.judge import Judge
 from chaosctl.applications.records.trials import Outage, Trial
 from chaosctl.runner.recovery import Recovery

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from chaosctl.applications.execution.client import MessageKind
-from chaosctl.applications.execution.samples import Sampler
-from chaosctl.applications.oracle.normal import is_among
+from chaosctl.applications.execution.harness import Sampler
 from chaosctl.applications.records.trials import Sample, Trial, WarmedUp
+from chaosctl.applications.reference.behavior import is_among
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.traffic.labels import asked_label

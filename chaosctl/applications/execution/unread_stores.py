@@ -17,10 +17,10 @@ from pathlib import PurePath
 import trio
 
 from chaosctl.applications.execution.client import MessageKind
+from chaosctl.applications.execution.harness import Observation, Sampler
 from chaosctl.applications.execution.playback import Diverged, Step
-from chaosctl.applications.execution.samples import Observation, Sampler
-from chaosctl.applications.oracle.normal import bare_name
 from chaosctl.applications.records.trials import KnownRequest, WarmUp
+from chaosctl.applications.reference.behavior import bare_name
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.servers.queries import SqliteQuery, query_of
 from chaosctl.services.servers.system import load_system

@@ -21,15 +21,15 @@ import msgspec
 
 from chaosctl.applications.execution.background import IDLE_NS, PAUSE_FACTOR, Background, Idle, longest_pause_ns
 from chaosctl.applications.execution.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKind
+from chaosctl.applications.execution.harness import AFTERMATH_NS, SAMPLE_COUNT, Observation, Sampler
 from chaosctl.applications.execution.locks import find_lock
 from chaosctl.applications.execution.playback import Diverged, Scenario, Step
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, learn
-from chaosctl.applications.execution.samples import AFTERMATH_NS, SAMPLE_COUNT, Observation, Sampler
 from chaosctl.applications.execution.unread_stores import UnreadStores
 from chaosctl.applications.execution.usual_messages import unreachable_writes, usual_messages
-from chaosctl.applications.oracle.normal import is_among
 from chaosctl.applications.oracle.undone import effects_in
 from chaosctl.applications.records.trials import KnownEffect, KnownLock, KnownRequest, KnownService, UsualMessage
+from chaosctl.applications.reference.behavior import is_among
 from chaosctl.experiment.model import EffectQuery
 from chaosctl.faults.network.labelled import LabelledMessage, common_label
 from chaosctl.services.experiment.workloads import why_it_forgets

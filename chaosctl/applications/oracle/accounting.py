@@ -14,10 +14,10 @@ A key that may be a queue is a gap if the worker has no other result, because th
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from chaosctl.applications.oracle.comparison import Comparison
-from chaosctl.applications.oracle.normal import LeftOut, Normal, Scope, is_among
-from chaosctl.applications.oracle.rows import Trait
 from chaosctl.applications.records.trials import CLIENTS, TIME, Change, KnownRequest, Sample, Trial, UsualMessage
+from chaosctl.applications.reference.behavior import LeftOut, Normal, Scope, is_among
+from chaosctl.applications.reference.comparison import Comparison
+from chaosctl.applications.reference.rows import Trait
 from chaosctl.experiment.suggestions import join_names
 
 HOW_TO_GO_ON = 'Declare an effect for it in [expect.effects], or add "{}" to expect.ignore.'

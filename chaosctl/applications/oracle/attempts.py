@@ -13,11 +13,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.comparison import Comparison, Mismatch, by_kind, kind_of
 from chaosctl.applications.oracle.endings import Case, Ending, Fit
-from chaosctl.applications.oracle.normal import is_among
-from chaosctl.applications.oracle.views import Step
 from chaosctl.applications.records.trials import Change
+from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
+from chaosctl.applications.reference.views import Step
 
 
 class Between(NamedTuple):

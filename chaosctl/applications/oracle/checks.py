@@ -5,13 +5,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from chaosctl.analysis.history.effects import Contract
-from chaosctl.applications.oracle.comparison import Kind, Mismatch, by_kind, cells_at
 from chaosctl.applications.oracle.differences import cell_text
 from chaosctl.applications.oracle.endings import Case, Ending
-from chaosctl.applications.oracle.normal import is_among, is_like
 from chaosctl.applications.oracle.traits import disturbed_traits, lost_traits
 from chaosctl.applications.oracle.undone import effects_in
 from chaosctl.applications.records.trials import Answer, Change, Moment, TracedId
+from chaosctl.applications.reference.behavior import is_among, is_like
+from chaosctl.applications.reference.comparison import Kind, Mismatch, by_kind, cells_at
 
 RETRY_STATUSES = ("408", "409", "423", "425", "429")
 """These ask the client to try again: timeout, conflict, locked, too early, too many requests."""

@@ -17,12 +17,12 @@ from enum import StrEnum
 from functools import cached_property
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.comparison import Mismatch
-from chaosctl.applications.oracle.excuses import Excuses
-from chaosctl.applications.oracle.normal import Normal, is_among, is_like
 from chaosctl.applications.oracle.states import States
+from chaosctl.applications.oracle.tolerances import Excuses
 from chaosctl.applications.oracle.undone import Abort, Attempt, abort_in, effects_in, outcomes_with, overtaken_work
 from chaosctl.applications.records.trials import Answer, Change, Sample, Trial
+from chaosctl.applications.reference.behavior import Normal, is_among, is_like
+from chaosctl.applications.reference.comparison import Mismatch
 
 MAX_OUTCOMES = 5
 """Bounds the combinations that are tried. No more attempts of one trial have an effect."""

@@ -13,7 +13,6 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.applications.oracle.attempts import HalfDone, half_done_before_retry
 from chaosctl.applications.oracle.checks import find_anomalies, has_declared_outcome, serves_later_requests
 from chaosctl.applications.oracle.endings import Case, Ending
-from chaosctl.applications.oracle.normal import Normal, is_among
 from chaosctl.applications.oracle.symptoms import Symptom, symptom_of
 from chaosctl.applications.records.trials import (
     Change,
@@ -26,6 +25,7 @@ from chaosctl.applications.records.trials import (
     WarmedUp,
     WarmUp,
 )
+from chaosctl.applications.reference.behavior import Normal, is_among
 
 TrialEnding = Literal["done", "undone", "neither", "unclear", ""]
 

@@ -14,7 +14,6 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.request_flow import CLIENT, Hop, trial_flow
-from chaosctl.applications.oracle.normal import is_among
 from chaosctl.applications.records.exploration import Finding, LoggedTrace, Statement
 from chaosctl.applications.records.trials import (
     MAX_TRIAL_MESSAGES,
@@ -26,6 +25,7 @@ from chaosctl.applications.records.trials import (
     UsualMessage,
     WarmedUp,
 )
+from chaosctl.applications.reference.behavior import is_among
 from chaosctl.support.text import plural
 
 MAX_STATEMENTS = 8

@@ -1,8 +1,8 @@
 """The usual remedy for each kind of symptom. A question has none, because it may be no bug."""
 
-from chaosctl.applications.oracle.normal import is_among
 from chaosctl.applications.oracle.symptoms import Symptom, SymptomKind
 from chaosctl.applications.records.trials import Trial, UsualMessage, WarmUp
+from chaosctl.applications.reference.behavior import is_among
 
 _ONE_TRANSACTION = "Make these writes in one transaction, and answer with a success only after its commit."
 _OUTBOX = "Commit a record of the remaining work with the data (an outbox), and retry that work until it is confirmed."

@@ -13,9 +13,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 
-from chaosctl.applications.oracle.normal import Normal
-from chaosctl.applications.oracle.rows import ENTRIES, ROW_REFERENCE
 from chaosctl.applications.records.trials import Cell, Change, Moment, Sample, Trial, route_of
+from chaosctl.applications.reference.behavior import Normal
+from chaosctl.applications.reference.rows import ENTRIES, ROW_REFERENCE
 
 Column = tuple[str, str]
 _Values = defaultdict[Column, set[Cell]]

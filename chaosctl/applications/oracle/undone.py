@@ -10,9 +10,9 @@ from itertools import combinations_with_replacement
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.aborts import Grade, Remains
-from chaosctl.applications.oracle.comparison import Comparison, Mismatch, by_kind, kind_of
 from chaosctl.applications.oracle.states import States
 from chaosctl.applications.records.trials import Change, Sample
+from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
 
 MAX_ROWS = 150
 """A larger difference is not searched for an abort, because each row is set against each other."""

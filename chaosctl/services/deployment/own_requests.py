@@ -21,7 +21,7 @@ from chaosctl.services.deployment.deployment import ServiceDeployment
 from chaosctl.services.deployment.preflight import try_application
 from chaosctl.services.linux.carrier import Carrier
 from chaosctl.services.requests.application import Application
-from chaosctl.services.requests.copies import Copies
+from chaosctl.services.requests.iterations import Copies
 from chaosctl.services.requests.queries import Queries
 from chaosctl.services.requests.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.services.requests.relay import Relay

@@ -13,7 +13,6 @@ from chaosctl.analysis.history.effects import Contract
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
-from chaosctl.applications.oracle.rows import CALL_LABEL, Flattener
 from chaosctl.applications.records.trials import (
     Answer,
     Change,
@@ -25,6 +24,7 @@ from chaosctl.applications.records.trials import (
     UsualMessage,
     WarmUp,
 )
+from chaosctl.applications.reference.rows import CALL_LABEL, Flattener
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 NOW_S = 1_800_000_000

@@ -7,8 +7,8 @@ import pytest
 
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.rows import Redactor
 from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, Sample, TracedId
+from chaosctl.applications.reference.rows import Redactor
 from tests.applications.oracle.recordings import (
     CANCEL,
     CONFLICT,

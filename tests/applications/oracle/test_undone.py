@@ -5,8 +5,8 @@ from dataclasses import replace as replace_fields
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.rows import CALL_LABEL
 from chaosctl.applications.records.trials import Answer, KnownEffect, KnownRequest
+from chaosctl.applications.reference.rows import CALL_LABEL
 from tests.applications.oracle.recordings import CANCEL, CONFLICT, ERROR, OK, PAY, app, call, changed, effect, mail, new
 from tests.applications.oracle.test_exploration import explore
 

@@ -7,10 +7,10 @@ the log of an error or a refund beside delivered goods. The user is asked about 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from chaosctl.applications.oracle.comparison import Comparison, Mismatch, by_kind, cells_at, kind_of
-from chaosctl.applications.oracle.normal import Scope, is_among
-from chaosctl.applications.oracle.rows import CALL_LABEL
 from chaosctl.applications.records.trials import Change, Moment, Trial, WarmUp
+from chaosctl.applications.reference.behavior import Scope, is_among
+from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, cells_at, kind_of
+from chaosctl.applications.reference.rows import CALL_LABEL
 
 MAX_DRAWN_TOKENS = 1000
 

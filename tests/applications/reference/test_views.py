@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.applications.oracle.rows import DAY_S, Flattener, Redactor
+from chaosctl.applications.reference.rows import DAY_S, Flattener, Redactor
 from tests.applications.oracle.recordings import EARLIER_ID, NOW_S, OWN_ID, app, changed, gone
 
 START = "2031-05-01 10:00"

@@ -17,8 +17,8 @@ from datetime import UTC, datetime, timedelta
 from math import floor, log10
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.rows import DAY_S, TOLERANCE_S, WORD
 from chaosctl.applications.records.trials import Cell, Moment
+from chaosctl.applications.reference.rows import DAY_S, TOLERANCE_S, WORD
 
 Pair = tuple[Cell, Cell]
 

@@ -12,9 +12,9 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.comparison import Comparison, Kind, kind_of
-from chaosctl.applications.oracle.rows import CALL_LABEL, ENTRIES, Trait
 from chaosctl.applications.records.trials import Answer, Change, Sample, Trial, UsualMessage, WarmUp
+from chaosctl.applications.reference.comparison import Comparison, Kind, kind_of
+from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, Trait
 
 
 class LeftOut(StrEnum):

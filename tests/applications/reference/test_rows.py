@@ -5,8 +5,8 @@ import json
 import msgspec
 import pytest
 
-from chaosctl.applications.oracle.rows import Redactor
 from chaosctl.applications.records.trials import Moment
+from chaosctl.applications.reference.rows import Redactor
 from tests.applications.oracle.recordings import EARLIER_ID, FLATTENER, NOW_S, OWN_ID, call, changed, gone, new
 
 NOW = Moment(NOW_S, 0)

@@ -19,9 +19,9 @@ from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, Step
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
 from chaosctl.applications.oracle.judge import Judge
-from chaosctl.applications.oracle.rows import Redactor
 from chaosctl.applications.oracle.undone import effects_in
 from chaosctl.applications.records.trials import Answer, Change, Sample, Sampled, WarmUp
+from chaosctl.applications.reference.rows import Redactor
 from chaosctl.experiment.model import Race
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.requests.application import Application

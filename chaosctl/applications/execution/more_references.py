@@ -15,11 +15,11 @@ from dataclasses import dataclass, field
 
 from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.applications.execution.client import MessageKind
+from chaosctl.applications.execution.harness import SAMPLE_COUNT, Observation, Sampler
 from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.execution.samples import SAMPLE_COUNT, Observation, Sampler
-from chaosctl.applications.oracle.comparison import by_kind
 from chaosctl.applications.records.trials import Sample, Trial
+from chaosctl.applications.reference.comparison import by_kind
 from chaosctl.experiment.model import Race
 
 SERIES_LENGTH = 5

@@ -1,0 +1,1 @@
+"""What an application does without a fault. Start reading at `behavior.py`."""
