@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.placement import with_service_names
@@ -24,6 +25,7 @@ from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse
 from chaosctl.experiment.toml.positions import locate, path_text
+from chaosctl.experiment.toml.short_form import expand_short_form
 from chaosctl.experiment.toml.tables import TableBuilder
 from chaosctl.experiment.trial_file import find_application, with_application
 from chaosctl.experiment.validation.faults import check_faults, check_when
@@ -43,8 +45,6 @@ from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.services.compose.project import is_compose_file
 from chaosctl.services.compose.services import add_compose_services
 from chaosctl.services.compose.starter import read_experiment_file
-from chaosctl.services.experiment.literal_secrets import hide_secrets
-from chaosctl.services.experiment.short_form import expand_short_form
 from chaosctl.services.experiment.validation.effects import check_application
 from chaosctl.services.experiment.validation.files import read_templates
 from chaosctl.support.errors import BadInput

@@ -9,8 +9,8 @@ A service is a role too: `[system.services.api]` with `replicas = 2` is the role
 from typing import NamedTuple
 
 from chaosctl.experiment.model import Experiment, ServiceNames, SystemTable
+from chaosctl.experiment.toml.short_form import is_short_form, written_path
 from chaosctl.node.pattern import Pattern
-from chaosctl.services.experiment.short_form import is_short_form, written_path
 
 NodesByRole = dict[str, tuple[str, ...]]
 

@@ -20,11 +20,11 @@ from pathlib import Path
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse
+from chaosctl.experiment.toml.short_form import expand_short_form, service_tables, write_short_form
 from chaosctl.experiment.values import TomlTable, toml_assignments
 from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.services.compose.services import absolute_compose_files
 from chaosctl.services.compose.starter import read_experiment_file
-from chaosctl.services.experiment.short_form import expand_short_form, service_tables, write_short_form
 from chaosctl.services.experiment.validation.effects import APPLICATION_KEYS
 from chaosctl.support.masking import expand
 from chaosctl.support.text import safe_name

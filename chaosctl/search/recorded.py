@@ -22,11 +22,11 @@ from chaosctl.experiment.model import ExpectTable, Experiment
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.parsing import decode, parse
 from chaosctl.experiment.toml.positions import path_text
+from chaosctl.experiment.toml.short_form import written_path
 from chaosctl.experiment.values import toml_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.recording.trust import untrusted_files
 from chaosctl.services.compose.starter import read_experiment_file
-from chaosctl.services.experiment.short_form import written_path
 from chaosctl.services.experiment.workloads import INTERFACES
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import BadInput

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.placeholders import write_filled
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.services.experiment.default_plan import default_plan
-from chaosctl.services.experiment.placeholders import write_filled
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
 

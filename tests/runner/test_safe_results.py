@@ -14,7 +14,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.services.experiment.literal_secrets import hide_secrets
+from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.support import masking
 from chaosctl.support.errors import BadInput
 from tests.logs import read_log

@@ -5,8 +5,8 @@ those within a fault, are written inline.
 """
 
 from chaosctl.experiment.model import Experiment, Table, TableWithOptions
+from chaosctl.experiment.toml.short_form import write_short_form
 from chaosctl.experiment.values import TomlTable, toml_assignments, toml_key
-from chaosctl.services.experiment.short_form import write_short_form
 
 MAX_HEADER_DEPTH = 2
 """`[system.options]` is a header, and tables inside it are inline."""

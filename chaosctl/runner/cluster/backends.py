@@ -20,10 +20,10 @@ from chaosctl.analysis.history.event_types.runner import ServerExited, ServerKil
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Backend, BrokerSync, server_of
+from chaosctl.runner.data_folders import small_disk
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import Launch, Runtime
 from chaosctl.services.backends.launch import BackendServer, database_address
-from chaosctl.services.linux import small_disk
 from chaosctl.services.linux.users import copy_with_owners
 from chaosctl.services.servers.redis import DURABILITY_PROMISES
 from chaosctl.support.errors import RunError

@@ -18,13 +18,13 @@ from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import load_workload
 from chaosctl.runner.cluster.backends import BackendState, create_backends
 from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.data_folders.small_disk import enter_mount_namespace
 from chaosctl.runner.health import Serving
 from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject
 from chaosctl.runner.workloads.workload import Workload
-from chaosctl.services.linux.small_disk import enter_mount_namespace
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import MissingRequirement
 from chaosctl.support.units import to_ns

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from chaosctl.services.experiment.placeholders import PlaceholderValues, fill, fill_text, placeholders
+from chaosctl.experiment.placeholders import PlaceholderValues, fill, fill_text, placeholders
 from chaosctl.services.servers.system import Refused, ServerNode
 
 ABSOLUTE_PATH = re.compile(r"(?<![\w}./])/+([\w.@-]+/[\w./@-]+)")

@@ -22,10 +22,10 @@ from typing import Any, NoReturn
 
 import msgspec
 
+from chaosctl.experiment.placeholders import as_literal
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.guard import Boundary
 from chaosctl.services.containers.container import AttachedContainer
-from chaosctl.services.experiment.placeholders import as_literal
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
 from chaosctl.services.servers.system import Indeterminate, NoConnection, Refused, ServerNode, System, load_system

@@ -20,6 +20,7 @@ from typing import ClassVar
 
 import msgspec
 
+from chaosctl.experiment.placeholders import fill_text, write_filled
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter import sqlite_files
 from chaosctl.services.adapter.commands import ABSOLUTE_PATH, Command, fill_command, node_values
@@ -29,7 +30,6 @@ from chaosctl.services.adapter.http.operations import Operation, Operations, Own
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.containers.container import join_sockets
-from chaosctl.services.experiment.placeholders import fill_text, write_filled
 from chaosctl.services.linux.tcp_table import connections_of
 from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery, SqliteQuery
 from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from chaosctl.runner.data_folders.short_paths import short_path
 from chaosctl.services.backends.connection import ConnectionLost, Connector
 from chaosctl.services.backends.dialect import DIALECTS, load_dialect
-from chaosctl.services.linux.short_paths import short_path
 from chaosctl.services.servers.system import load_system
 
 

@@ -10,8 +10,8 @@ from redis.exceptions import ConnectionError as RedisConnectionError
 from redis.exceptions import RedisError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
+from chaosctl.runner.data_folders.short_paths import short_path
 from chaosctl.services.backends.connection import ConnectionLost
-from chaosctl.services.linux.short_paths import short_path
 from chaosctl.services.servers.redis import SOCKET_FILE
 
 SOCKET_TIMEOUT_S = 2.0

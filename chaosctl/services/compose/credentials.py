@@ -13,8 +13,8 @@ import re
 from collections.abc import Iterator
 from urllib.parse import unquote
 
+from chaosctl.experiment.literal_secrets import EMBEDDED_SECRETS, SECRET_KEY
 from chaosctl.services.compose.project import ComposeProject, ComposeService
-from chaosctl.services.experiment.literal_secrets import EMBEDDED_SECRETS, SECRET_KEY
 from chaosctl.support import masking
 
 LIKELY_SECRET_VARIABLE = re.compile(

@@ -19,6 +19,7 @@ from pathlib import Path
 from chaosctl.experiment.model import SINGLE_SERVICE_NAME
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.short_form import service_tables
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
 from chaosctl.services.compose.entry import Choice, entry_choices, http_addresses, programs_among, ranked_programs
 from chaosctl.services.compose.image import image_of
@@ -32,7 +33,6 @@ from chaosctl.services.compose.project import (
 )
 from chaosctl.services.compose.remedies import Remedies, free_file_name, remedies_for
 from chaosctl.services.compose.servers import has_append_only_file, kind_of
-from chaosctl.services.experiment.short_form import service_tables
 from chaosctl.services.experiment.validation.service_keys import is_reserved_name
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput

@@ -20,12 +20,12 @@ from typing import NamedTuple
 import trio
 
 from chaosctl.experiment.model import SystemTable
+from chaosctl.experiment.placeholders import placeholders
 from chaosctl.services.containers import anchor
 from chaosctl.services.containers.container import Container
 from chaosctl.services.containers.engine import ContainerSignals
 from chaosctl.services.containers.name_server import NameServer
 from chaosctl.services.containers.project import Containers
-from chaosctl.services.experiment.placeholders import placeholders
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import Carrier, Run
 from chaosctl.services.linux.scenario_network import Forward, isolating_scenarios

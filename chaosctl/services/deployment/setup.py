@@ -19,6 +19,7 @@ from chaosctl.analysis.history.files.folder import LATEST_LINK
 from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.faults.node_faults import Crash
 from chaosctl.runner.cluster.launch import NodeProgram, data_directory
+from chaosctl.runner.data_folders.small_disk import enter_mount_namespace
 from chaosctl.runner.subjects.deployment import Deploy
 from chaosctl.services.adapter.adapter import adapter_command
 from chaosctl.services.adapter.instructions import port_numbers, write_instructions
@@ -29,7 +30,6 @@ from chaosctl.services.deployment.own_requests import OwnRequestsDeployment, Tri
 from chaosctl.services.experiment.connections import transport_of
 from chaosctl.services.linux.packets import PacketNetwork
 from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
-from chaosctl.services.linux.small_disk import enter_mount_namespace
 from chaosctl.services.linux.tcp_proxy import TcpProxy
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import MissingRequirement

@@ -22,12 +22,12 @@ from chaosctl.experiment.model import APPLICATION_WORKLOAD, Experiment, Operatio
 from chaosctl.experiment.placement import with_service_names
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.short_form import is_short_form, service_tables
 from chaosctl.experiment.toml.tables import TableBuilder
 from chaosctl.experiment.toml.type_hints import is_share
 from chaosctl.experiment.values import TomlTable, duration_text, parse_share
 from chaosctl.services.experiment.connections import calls
 from chaosctl.services.experiment.default_plan import default_plan
-from chaosctl.services.experiment.short_form import is_short_form, service_tables
 from chaosctl.services.experiment.workloads import DEFAULT_CHECKS, INTERFACES, STANDARD_OPERATIONS, promised_checks
 
 CAS_SHARE = 0.2

@@ -22,8 +22,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 
+from chaosctl.runner.data_folders.shared_memory import remove_shared_memory
 from chaosctl.services.linux.programs import find_program, python_command
-from chaosctl.services.linux.shared_memory import remove_shared_memory
 from chaosctl.support.errors import MissingRequirement, pip_install_command
 from chaosctl.support.libc import call_libc
 

@@ -28,8 +28,8 @@ import msgspec
 import trio
 
 from chaosctl.experiment.model import WorkloadTable
+from chaosctl.experiment.placeholders import fill_text
 from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES, RelayedRequest, Response
-from chaosctl.services.experiment.placeholders import fill_text
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.scenario_network import Forward, network_for_copy
 from chaosctl.services.requests.logs import FailsWithoutFault, LogMark

@@ -3,8 +3,8 @@
 import subprocess
 from contextlib import contextmanager
 
+from chaosctl.runner.data_folders.short_paths import remove_short_path
 from chaosctl.services.backends.launch import BackendServer
-from chaosctl.services.linux.short_paths import remove_short_path
 from tests.services.backends.conftest import need
 from tests.waiting import wait_until
 

@@ -38,8 +38,8 @@ from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
 from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.short_form import expand_short_form
 from chaosctl.node.messages import RUNNER
-from chaosctl.services.experiment.short_form import expand_short_form
 from chaosctl.support import progress
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput

@@ -18,10 +18,10 @@ from http import HTTPStatus
 
 import msgspec
 
+from chaosctl.experiment.placeholders import PlaceholderValues
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
 from chaosctl.services.adapter.http.options import RequestTemplate
-from chaosctl.services.experiment.placeholders import PlaceholderValues
 from chaosctl.services.servers.system import Indeterminate, Refused
 
 BAD_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 406, 410, 411, 415, 422})

@@ -13,7 +13,7 @@ from difflib import SequenceMatcher
 from itertools import islice
 from typing import Any
 
-from chaosctl.services.experiment.placeholders import BASE64
+from chaosctl.experiment.placeholders import BASE64
 
 ABSENT = object()
 """The result of `value_at` for a path that does not exist. None would mean JSON's null."""

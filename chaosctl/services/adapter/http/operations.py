@@ -18,6 +18,7 @@ from uuid import UUID
 
 import msgspec
 
+from chaosctl.experiment.placeholders import PlaceholderValues, placeholders
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, is_id, parse_body, suggest_path
@@ -25,7 +26,6 @@ from chaosctl.services.adapter.http.messages import RelayedRequest
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.preflight import Expectation, with_advice
 from chaosctl.services.adapter.http.session import HttpSession
-from chaosctl.services.experiment.placeholders import PlaceholderValues, placeholders
 from chaosctl.services.servers.system import READ_ONLY_OPERATIONS, VALUE_FIELDS, Indeterminate, Refused
 from chaosctl.support.text import as_sentence
 

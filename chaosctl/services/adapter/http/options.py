@@ -10,8 +10,8 @@ from urllib.parse import quote
 
 import msgspec
 
+from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill, fill_text, stands_alone
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
-from chaosctl.services.experiment.placeholders import PlaceholderValues, as_text, fill, fill_text, stands_alone
 from chaosctl.services.servers.system import SystemOptions
 
 

@@ -15,13 +15,13 @@ from contextlib import closing
 from http import HTTPStatus
 from urllib.parse import urljoin, urlsplit
 
+from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill_text, placeholders
 from chaosctl.services.adapter.http.client import Cookies, HttpClient
 from chaosctl.services.adapter.http.exchange import REDIRECT_STATUSES, Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, parse_body, suggest_path
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.stopwatch import STOPWATCH
-from chaosctl.services.experiment.placeholders import PlaceholderValues, as_text, fill_text, placeholders
 from chaosctl.services.servers.system import Indeterminate, Refused
 from chaosctl.support.masking import mask_bytes
 

@@ -15,10 +15,10 @@ tell an effect that is late from one that is lost.
 
 from chaosctl.experiment.catalogue import LoadSystem
 from chaosctl.experiment.model import QUERY_SOURCES, QueryTable, ServiceTable, SystemTable
+from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
-from chaosctl.services.experiment.placeholders import placeholders
 from chaosctl.services.experiment.validation.requests import check_placeholders
 
 APPLICATION_KEYS = ("effects", "outcomes", "pending", "deadline", "ignore", "accept")

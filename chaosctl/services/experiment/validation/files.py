@@ -7,14 +7,14 @@ like those in `start`: they declare ports and links. The text may hold secrets, 
 from contextlib import suppress
 from pathlib import Path, PurePath
 
+from chaosctl.experiment.literal_secrets import register_secrets_in
 from chaosctl.experiment.model import ServiceTable
+from chaosctl.experiment.placeholders import placeholders, read_template, words_to_fill
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.toml.short_form import service_tables
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import TomlTable
-from chaosctl.services.experiment.literal_secrets import register_secrets_in
-from chaosctl.services.experiment.placeholders import placeholders, read_template, words_to_fill
-from chaosctl.services.experiment.short_form import service_tables
 from chaosctl.services.experiment.validation.requests import placeholder_error
 from chaosctl.support.errors import Diagnostic
 from chaosctl.support.masking import expand

@@ -16,12 +16,12 @@ from collections.abc import Iterable
 
 from chaosctl.experiment.catalogue import SystemClass
 from chaosctl.experiment.model import APPLICATION_WORKLOAD, ServiceTable, is_client
+from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import check_options
 from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, Scope
 from chaosctl.services.experiment.connections import transport_of
-from chaosctl.services.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.services.experiment.validation.files import check_files
 from chaosctl.services.experiment.validation.requests import check_placeholders, check_ready, check_request
 from chaosctl.services.experiment.workloads import INTERFACES, STANDARD_OPERATIONS, Interface

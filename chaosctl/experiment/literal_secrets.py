@@ -8,9 +8,9 @@ In the patterns below, the group `value` is the secret, and `name` is the word t
 import re
 from typing import Any
 
+from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.values import TomlTable
 from chaosctl.experiment.variables import tables_with_secrets
-from chaosctl.services.experiment.placeholders import placeholders
 from chaosctl.support import masking
 
 _KEYWORD = (
