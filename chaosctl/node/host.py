@@ -19,6 +19,9 @@ import msgspec
 from chaosctl.node.messages import PointAction
 from chaosctl.support.errors import BadInput
 
+DEFAULT_FAILURE_TIMEOUT_S = 0.05
+"""Assumed for programs whose timeouts are unknown. Few use shorter ones."""
+
 MAX_LOST_SYNCS = 16
 """How many of a disk's latest syncs the `lose-tail` fault can undo."""
 

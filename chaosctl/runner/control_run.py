@@ -16,7 +16,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
-from chaosctl.services.requests.workload import SCENARIO
+from chaosctl.runner.workloads.workload import SCENARIO
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 

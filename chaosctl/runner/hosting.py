@@ -11,7 +11,6 @@ import signal
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, nullcontext
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -24,12 +23,9 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.journal import record_limit
 from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunStatus
+from chaosctl.runner.subjects.deployment import MakeDriver
 from chaosctl.support import garbage_collector, progress
 from chaosctl.support.units import NS_PER_S
-
-if TYPE_CHECKING:
-    from chaosctl.applications.execution.driver import TrialQueue
-
 
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.
 
@@ -53,12 +49,11 @@ MAX_EVENTS_PER_S = NS_PER_S
 
 
 def host_on_processes(
-    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, queue: TrialQueue | None
+    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, make_driver: MakeDriver | None
 ) -> None:
     """Run `main` on real processes and update `status`. No process outlives the call."""
     from chaosctl.runner.runtimes.processes import Processes
     from chaosctl.runner.runtimes.supervisor import Supervisor, remove_data
-    from chaosctl.services.requests.logs import quoting_logs
 
     garbage_collector.set_threshold(garbage_collector.THRESHOLD)
     interrupts = _Interrupts(status)
@@ -68,11 +63,11 @@ def host_on_processes(
     async def root_task() -> None:
         with interrupts.cancellable():
             # In a search, the nodes are adapters that mostly sleep, and every message passes the runner.
-            runtime = Processes(supervisor, slowdown=folder.slowdown, watches_nodes=queue is None)
+            runtime = Processes(supervisor, slowdown=folder.slowdown, watches_nodes=make_driver is None)
             async with runtime, trio.open_nursery() as nursery:
-                conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), queue)
+                conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), make_driver)
                 nursery.start_soon(conductor.deployment.carry_traffic, runtime)
-                async with quoting_logs(conductor.deployment.possible_causes):
+                async with conductor.deployment.explaining_errors():
                     await _run_and_update_status(main, conductor, status)
                 nursery.cancel_scope.cancel()
 

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -24,10 +23,8 @@ from chaosctl.runner.hosting import host_on_processes, host_recorded_simulation,
 from chaosctl.runner.plan import CPU_NEEDS_SIMULATION, Plan
 from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunResult, RunStatus, make_recording
+from chaosctl.runner.subjects.deployment import MakeDriver
 from chaosctl.support.errors import BadInput, require_real_processes
-
-if TYPE_CHECKING:
-    from chaosctl.applications.execution.driver import TrialQueue
 
 Watcher = Callable[[Conductor], Awaitable[None]]
 """Displays a run while it is in progress, and is cancelled at its end."""
@@ -38,13 +35,14 @@ def run_on_processes(
     results_folder: Path,
     watch: Watcher | None = None,
     slowdown: float = 1.0,
-    queue: "TrialQueue | None" = None,
+    make_driver: MakeDriver | None = None,
 ) -> RunResult:
     """Run a plan on real processes, and write it to a new folder below `results_folder`.
 
-    One second of run time takes `slowdown` real seconds. If the plan has trials, `queue` may choose them in place of
-    the file. Raises MissingRequirement if this machine lacks a program or a permission, and RunError if the run
-    cannot finish.
+    One second of run time takes `slowdown` real seconds. A search that chooses the faults while the system runs
+    passes `make_driver`, and writes verdict.json itself.
+
+    Raises MissingRequirement if this machine lacks a program or a permission, and RunError if the run cannot finish.
     """
     if plan.experiment.cpu:
         raise BadInput(f"{plan.experiment.name}: {CPU_NEEDS_SIMULATION}")
@@ -56,8 +54,8 @@ def run_on_processes(
     recorder = Recorder.to_folder(folder.path)
     status = RunStatus()
     with folder.saving_on_error(recorder, status):
-        host_on_processes(partial(conduct, watch=watch), plan, folder, recorder, status, queue)
-        return _conclude(plan, folder, recorder, status, is_instance=queue is not None)
+        host_on_processes(partial(conduct, watch=watch), plan, folder, recorder, status, make_driver)
+        return _conclude(plan, folder, recorder, status, is_instance=make_driver is not None)
 
 
 def run_in_simulation(plan: Plan, results_folder: Path | None, *, recorder: Recorder | None = None) -> RunResult:

@@ -30,6 +30,7 @@ import psutil
 import trio
 
 from chaosctl.analysis.history.event_types.runner import Died
+from chaosctl.applications.execution.deployment import driver_for
 from chaosctl.applications.execution.driver import QueuedTrial
 from chaosctl.applications.execution.warm_up import Lessons
 from chaosctl.applications.oracle.causes import Suspect, open_suspect
@@ -202,7 +203,7 @@ def main() -> None:
                     plan = _plan(job)
                 link.prepare(plan, is_alone=job.is_alone)
                 with progress.reported_to(link.say):
-                    run_on_processes(plan, Path(job.results), link.watch, queue=link)
+                    run_on_processes(plan, Path(job.results), link.watch, make_driver=driver_for(link))
             elif job.task == "run":
                 link.send(Started(str(run_slow_enough(_plan(job), Path(job.results)).folder)))
             else:

@@ -32,7 +32,6 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.trust import trust
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.subjects.subject import RuntimeName
-from chaosctl.services.experiment.connections import transport_of
 from chaosctl.support.error_messages import cannot_write, converting_errors
 from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.support.text import printable
@@ -122,7 +121,7 @@ class RunFolder:
             "seed": self.plan.seed,
             "runtime": self.runtime,
             "slowdown": self.slowdown,
-            "mechanism": transport_of(self.plan.experiment),
+            "mechanism": self.plan.subject.mechanism(),
             "complete": status.complete,
             "interrupted": status.interrupted,
             "declared": msgspec.to_builtins(info),

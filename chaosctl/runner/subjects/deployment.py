@@ -1,6 +1,7 @@
 """A subject during one run: how it starts, how it is tried before the faults, and how its data is read at the end."""
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from chaosctl.analysis.history.records import FaultRow
@@ -21,7 +22,6 @@ from chaosctl.support.errors import RunError
 from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
-    from chaosctl.applications.execution.driver import TrialQueue
     from chaosctl.runner.runtimes.processes import Processes
 
 MAX_QUOTED_CHARS = 60
@@ -94,6 +94,10 @@ class Deployment:
     async def carry_traffic(self, runtime: "Processes") -> None:
         """Carry the messages that do not pass through the router, until cancelled."""
 
+    def explaining_errors(self) -> AbstractAsyncContextManager[None]:
+        """Return a context that surrounds a run on processes, and may add to its RunError while the nodes live."""
+        return nullcontext()
+
     async def start(self) -> None:
         """Start backends and nodes, and return when they are ready. Raises RunError if too many are not."""
         await self.parts.backends.start_all()
@@ -113,10 +117,6 @@ class Deployment:
         """Start nodes that do not depend on each other, and wait until each is ready or has failed."""
         await self.parts.members.start_all(nodes)
 
-    def possible_causes(self) -> list[str]:
-        """Return what chaosctl itself may have done to cause a run error."""
-        return []
-
     def can_go_on(self) -> bool:
         """Return whether the run continues without the nodes that failed to start."""
         return self.parts.members.is_any_up()
@@ -129,8 +129,8 @@ class Deployment:
 
     # The faults.
 
-    def make_driver(self, schedule: Schedule, queue: "TrialQueue | None") -> Driver:
-        """Return the driver that the file asks for. If that is `Trials`, a `queue` may choose them."""
+    def make_driver(self, schedule: Schedule) -> Driver:
+        """Return the driver that the file asks for."""
         return Timed(self.parts.clock, to_ns(self.parts.experiment.duration))
 
     def saw_fault(self, row: FaultRow) -> None:
@@ -156,6 +156,9 @@ class Deployment:
 
 Deploy = Callable[[Parts], Deployment]
 """Makes the deployment of a run. `Subject.install` yields it."""
+
+MakeDriver = Callable[[Deployment, Schedule], Driver]
+"""Makes a driver in place of the one that the file asks for."""
 
 
 def _why_not_ready(members: Members, journal: Journal) -> str:

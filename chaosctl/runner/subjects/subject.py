@@ -13,6 +13,7 @@ from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.placement import place
 from chaosctl.experiment.timeouts import Timeouts
+from chaosctl.node.host import DEFAULT_FAILURE_TIMEOUT_S
 from chaosctl.node.pattern import Pattern
 from chaosctl.runner.cluster.backends import BackendState
 from chaosctl.runner.cluster.launch import NodeProgram
@@ -22,7 +23,6 @@ from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.deployment import Deploy, Deployment
 from chaosctl.runner.workloads.workload import Workload
-from chaosctl.services.servers.system import DEFAULT_FAILURE_TIMEOUT_S
 
 if TYPE_CHECKING:
     from chaosctl.node.node import Node
@@ -148,6 +148,10 @@ class Subject:
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
         """Return the facts of a run with those added that only this kind of subject knows."""
         return info
+
+    def mechanism(self) -> str:
+        """Return what the network faults act on, for run.json: each "message", or "streams" or "packets"."""
+        return "message"
 
     def versions(self) -> dict[str, str]:
         """Return the versions of installed programs that are tested, for run.json."""

@@ -6,6 +6,7 @@ them and may be wrong, so a preflight tries them first.
 
 import os
 import re
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -13,7 +14,6 @@ from typing import TYPE_CHECKING
 import trio
 
 from chaosctl.analysis.history.records import FaultRow
-from chaosctl.applications.execution.driver import TrialQueue
 from chaosctl.experiment.model import ServiceTable
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
@@ -25,7 +25,7 @@ from chaosctl.services.deployment.preflight import WorkloadPreflight
 from chaosctl.services.deployment.steps import Steps
 from chaosctl.services.linux.carrier import Carrier, Run
 from chaosctl.services.linux.power_cut import can_lose_power, sync_disk
-from chaosctl.services.requests.logs import MAX_LINE_CHARS, FailsWithoutFault, LogMark
+from chaosctl.services.requests.logs import MAX_LINE_CHARS, FailsWithoutFault, LogMark, quoting_logs
 from chaosctl.services.requests.traffic import Traffic
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
@@ -66,6 +66,13 @@ class ServiceDeployment(Deployment):
         report = self.parts.journal.beyond_network_faults
         runtime.on_signal = self._carrier.repeat_signal
         await self._carrier.carry(Run(self.router.network, runtime, runtime.root_pids, report, self.router.labeller))
+
+    def explaining_errors(self) -> AbstractAsyncContextManager[None]:
+        return quoting_logs(self.possible_causes)
+
+    def possible_causes(self) -> list[str]:
+        """Return what chaosctl itself may have done to cause a run error."""
+        return []
 
     async def start(self) -> None:
         """Start all nodes, then sync their disks, so that a power cut cannot undo the setup on any replica."""
@@ -123,14 +130,14 @@ class ServiceDeployment(Deployment):
 
     async def preflight(self) -> None:
         parts = self.parts
-        random = random_stream(parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
+        random = random_stream(parts.seed, "trial")  # The label is part of the seed, so it cannot change.
         await WorkloadPreflight(parts.experiment.system, parts.workload, parts.clients, random).run()
 
-    def make_driver(self, schedule: Schedule, queue: TrialQueue | None) -> Driver:
+    def make_driver(self, schedule: Schedule) -> Driver:
         """Return `Steps` for a stepwise file."""
         parts = self.parts
         if not parts.experiment.stepwise:
-            return super().make_driver(schedule, queue)
+            return super().make_driver(schedule)
         return Steps(
             parts.experiment,
             parts.workload,

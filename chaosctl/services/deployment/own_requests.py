@@ -1,7 +1,7 @@
 """A run on services whose requests chaosctl does not understand, and judges by what they cause.
 
 The requests are operations that the file declares, or come from the user's scenario. `OwnRequestsDeployment` sends them
-as a load. `TrialDeployment` sends one at a time, each into a fault of its own.
+as a load.
 """
 
 from functools import partial
@@ -11,12 +11,8 @@ from typing import TYPE_CHECKING
 import trio
 
 from chaosctl.analysis.history.event_types.runner import RateChosen
-from chaosctl.applications.execution.changes import ChangeWatcher
-from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.execution.driver import TrialQueue, Trials
-from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.health import Serving
-from chaosctl.runner.subjects.deployment import Driver, Parts
+from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.deployment.deployment import ServiceDeployment
 from chaosctl.services.deployment.preflight import try_application
 from chaosctl.services.linux.carrier import Carrier
@@ -114,34 +110,6 @@ class OwnRequestsDeployment(ServiceDeployment):
     def last_work_timeout_ns(self) -> int:
         """Return how long the end of the run waits for missing effects, beyond the settle time."""
         return self.parts.recovery_timeout_ns
-
-
-class TrialDeployment(OwnRequestsDeployment):
-    """For a file with trials. There is no load, and each trial ends with its own waits and probes."""
-
-    def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
-        super().__init__(parts, carrier, why_no_power_cut)
-        self.traffic.denies_tls = True
-
-    def possible_causes(self) -> list[str]:
-        return self.traffic.tls_problems()
-
-    async def prepare_load(self) -> None:
-        """Do nothing: trials have a warm-up of their own."""
-
-    def make_driver(self, schedule: Schedule, queue: TrialQueue | None) -> Driver:
-        parts = self.parts
-        client = TrialClient(parts.experiment.system, self.relay, parts.members, parts.journal, self.traffic)
-        watcher = ChangeWatcher(self.application, client)
-        self.traffic.observers += [client.saw_message, watcher.saw_message]
-        return Trials(self.application, watcher, client, schedule, self.recovery, queue)
-
-    def last_work_timeout_ns(self) -> int:
-        """Return 0 unless the file counts pending work. Without that count, a longer wait would tell nothing."""
-        return super().last_work_timeout_ns() if self.parts.experiment.expect.pending else 0
-
-    async def wait_for_writes(self) -> None:
-        self.report_unused_servers()
 
 
 def _programs_in_restart_order(parts: Parts) -> list[list[str]]:

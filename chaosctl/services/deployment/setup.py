@@ -1,12 +1,4 @@
-"""Prepares this machine for services, before the first node starts: their disks, their network and their adapters.
-
-The file also chooses the deployment:
-
-    the file has          deployment              driver
-    trials                TrialDeployment         Trials
-    requests of its own   OwnRequestsDeployment   Steps if it is stepwise, and otherwise Timed
-    neither               ServiceDeployment       the same
-"""
+"""Prepares this machine for services, before the first node starts: their disks, network and adapters."""
 
 import os
 import sys
@@ -26,7 +18,6 @@ from chaosctl.services.adapter.instructions import port_numbers, write_instructi
 from chaosctl.services.containers.project import Containers
 from chaosctl.services.containers.proxy import ContainerProxy
 from chaosctl.services.deployment.deployment import ServiceDeployment
-from chaosctl.services.deployment.own_requests import OwnRequestsDeployment, TrialDeployment
 from chaosctl.services.experiment.connections import transport_of
 from chaosctl.services.linux.packets import PacketNetwork
 from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
@@ -48,7 +39,11 @@ def adapter_program() -> NodeProgram:
 
 @contextmanager
 def install_services(
-    experiment: Experiment, system_class: type[System], run_folder: Path, seed: int
+    experiment: Experiment,
+    system_class: type[System],
+    deployment_class: type[ServiceDeployment],
+    run_folder: Path,
+    seed: int,
 ) -> Iterator[Deploy]:
     """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
     data_folders = {node: data_directory(run_folder, node) for node in experiment.system.node_names()}
@@ -57,7 +52,7 @@ def install_services(
         _make_carrier(experiment, system_class, seed, run_folder) as carrier,
     ):
         write_instructions(experiment, carrier, data_folders)
-        yield partial(_deployment_class(experiment), carrier=carrier, why_no_power_cut=why_not)
+        yield partial(deployment_class, carrier=carrier, why_no_power_cut=why_not)
 
 
 def results_folders_around(run_folder: Path) -> list[Path]:
@@ -71,12 +66,6 @@ def results_folders_around(run_folder: Path) -> list[Path]:
     results_folders = [folder.parent for folder in (experiment_folder, *linking_folders)]
     links = [link for results in results_folders for link in results.glob(f"*/{LATEST_LINK}") if link.is_symlink()]
     return sorted({experiment_folder, *(link.parent for link in links)})
-
-
-def _deployment_class(experiment: Experiment) -> type[ServiceDeployment]:
-    if experiment.trials:
-        return TrialDeployment
-    return OwnRequestsDeployment if experiment.has_own_requests else ServiceDeployment
 
 
 def _make_carrier(

@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager
 from functools import cached_property
 from itertools import chain
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -29,12 +30,17 @@ from chaosctl.support import progress
 from chaosctl.support.errors import BadInput, MissingRequirement
 from chaosctl.support.text import shell_argument
 
+if TYPE_CHECKING:
+    from chaosctl.services.deployment.deployment import ServiceDeployment
+
 
 class ServicesSubject(Subject):
     """The subject of a file with `[system.services]`. Loading has turned the short form into that one."""
 
     leaves_data = False  # A service may write hundreds of megabytes.
     router_class = AdapterRouter
+    request_checks: tuple[str, ...] = ()
+    """The checks that a file with requests of its own always gets."""
 
     @cached_property
     def system_class(self) -> type[System]:
@@ -60,7 +66,7 @@ class ServicesSubject(Subject):
 
     def with_own_checks(self, names: list[str]) -> list[str]:
         experiment = self.experiment
-        own_names = ["changes"] if experiment.trials else []
+        own_names = list(self.request_checks)
         if experiment.expect.effects and experiment.system.operations():
             own_names.append("effects")
         if experiment.has_own_requests:
@@ -107,7 +113,13 @@ class ServicesSubject(Subject):
     def install(self, run_folder: Path, seed: int) -> AbstractContextManager[Deploy]:
         from chaosctl.services.deployment.setup import install_services  # noqa: PLC0415 - needs Unix.
 
-        return install_services(self.experiment, self.system_class, run_folder, seed)
+        return install_services(self.experiment, self.system_class, self.choose_deployment(), run_folder, seed)
+
+    def choose_deployment(self) -> "type[ServiceDeployment]":
+        from chaosctl.services.deployment.deployment import ServiceDeployment  # noqa: PLC0415 - needs Unix.
+        from chaosctl.services.deployment.own_requests import OwnRequestsDeployment  # noqa: PLC0415 - needs Unix.
+
+        return OwnRequestsDeployment if self.experiment.has_own_requests else ServiceDeployment
 
     # What it tells the recording.
 
@@ -128,6 +140,9 @@ class ServicesSubject(Subject):
             server_nodes=tuple(servers),
             shares_database=shares_database,
         )
+
+    def mechanism(self) -> str:
+        return transport_of(self.experiment)
 
     def versions(self) -> dict[str, str]:
         version = self.system_class.version()

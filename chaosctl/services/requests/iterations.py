@@ -23,11 +23,10 @@ from chaosctl.runner.health import Health
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.clients import Clients
-from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.runner.workloads.workload import SCENARIO, Invocation
 from chaosctl.services.requests.relay import Relay, is_from_scenario
 from chaosctl.services.requests.scenario import MAX_REQUESTS, Copy, Request
 from chaosctl.services.requests.scenario_output import failed_assertion
-from chaosctl.services.requests.workload import SCENARIO
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 MAX_COPIES = 16

@@ -16,10 +16,7 @@ from uuid import uuid4
 from msgspec.structs import replace
 
 from chaosctl.experiment.model import OperationTable, ServiceTable
-from chaosctl.runner.workloads.workload import CONDITION_FAILED, Body, Invocation, Outcome, Workload
-
-SCENARIO = "run of the scenario"
-"""The operation that starts a copy of `workload.scenario`. The history has only the requests of that copy."""
+from chaosctl.runner.workloads.workload import CONDITION_FAILED, SCENARIO, Body, Invocation, Outcome, Workload
 
 RATE_SHARE_WHILE_HOLDING = 0.2
 """The share of operations that clients still send while the runner has set `is_holding`.

@@ -26,6 +26,7 @@ from typing import Any, ClassVar
 
 import msgspec
 
+from chaosctl.node.host import DEFAULT_FAILURE_TIMEOUT_S
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.compose.servers import Login
 from chaosctl.services.containers.container import Container
@@ -36,9 +37,6 @@ from chaosctl.support.errors import BadInput, pip_install_command
 from chaosctl.support.masking import expand
 from chaosctl.support.registry import load, load_user_object
 from chaosctl.support.user_code import activate_file, is_user_file
-
-DEFAULT_FAILURE_TIMEOUT_S = 0.05
-"""Assumed for programs whose timeouts are unknown. Few use shorter ones."""
 
 LEADER_EVENTS = ("became_leader", "stepped_down")
 """The events that chaosctl records for a system that implements `term_led`."""

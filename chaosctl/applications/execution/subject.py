@@ -1,0 +1,19 @@
+"""An application under trials as the subject of a run. The core finds it in `SUBJECTS`."""
+
+from typing import TYPE_CHECKING
+
+from chaosctl.services.deployment.subject import ServicesSubject
+
+if TYPE_CHECKING:
+    from chaosctl.services.deployment.deployment import ServiceDeployment
+
+
+class TrialSubject(ServicesSubject):
+    """Services that get one request at a time, whose changes the oracle judges."""
+
+    request_checks = ("changes",)
+
+    def choose_deployment(self) -> "type[ServiceDeployment]":
+        from chaosctl.applications.execution.deployment import TrialDeployment  # noqa: PLC0415 - needs Unix.
+
+        return TrialDeployment
