@@ -24,6 +24,7 @@ from chaosctl.node.pattern import Pattern
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 from chaosctl.patterns import load_pattern, patterns_by_group
 from chaosctl.runner.catalogue import catalogue, load_fault, load_metric, load_workload
+from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput
 
@@ -113,7 +114,7 @@ def catalogue_entries(kind: str) -> list[Entry]:
     entries_by_kind: dict[str, Iterable[Entry]] = {  # `map` is lazy: only the requested kind is imported.
         "experiments": map(_experiment_entry, library.experiment_names()),
         "patterns": map(_pattern_entry, names.patterns),
-        "systems": map(_system_entry, names.systems),
+        "systems": map(_system_entry, SYSTEMS),
         "workloads": map(_workload_entry, names.workloads),
         "faults": map(_fault_entry, names.faults),
         "checks": map(_check_entry, CHECKS),

@@ -14,8 +14,8 @@ from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.timeouts import Timeouts
+from chaosctl.experiment.toml.compose_file import is_compose_file
 from chaosctl.runner.catalogue import catalogue, pattern_of
-from chaosctl.services.compose.project import is_compose_file
 from chaosctl.services.experiment.connections import unread_store_warnings
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, ExitCode

@@ -8,18 +8,11 @@ That keeps `chaosctl validate` quick: it imports only what a file uses.
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from itertools import chain
-from pathlib import Path
 from typing import Any, Protocol
 
 from chaosctl.experiment.model import FaultTable
 from chaosctl.node.pattern import Pattern
-from chaosctl.support.user_code import UserCode, is_user_file
-
-SystemClass = type[Any]
-"""A subclass of `services.servers.system.System`. This package cannot import that one, which is above it."""
-
-LoadSystem = Callable[[str], SystemClass]
-"""Loads a `System` subclass by its name, or from the path of a Python file."""
+from chaosctl.support.user_code import UserCode
 
 
 class MetricNeed(Protocol):
@@ -40,9 +33,6 @@ class Catalogue:
     """The keys of `[system]` that name a subject, such as "pattern"."""
     load_scope: Callable[[str], type[Any]]
     """Returns the subclass of `validation.scope.Scope` that has a subject's defaults and validation."""
-
-    systems: tuple[str, ...]
-    load_system: LoadSystem
 
     patterns: tuple[str, ...]
     load_pattern: Callable[[str], Pattern]
@@ -78,13 +68,10 @@ class Catalogue:
 
     activate_code: Callable[[UserCode], None] = UserCode.activate
     """Makes the user's files available to the functions above. It may refuse them with BadInput."""
+    placeholder_kind: str | None = None
+    """For a recorded run: the `kind` of service that stands for a file of the user, which must not be loaded."""
 
     @property
     def all_checks(self) -> tuple[str, ...]:
         """Every valid name of a check. The user's own Paxos, for example, may name those of "paxos"."""
         return (*self.checks, *chain.from_iterable(self.checks_by_pattern.values()))
-
-    def find_system(self, kind: Any) -> SystemClass | None:
-        """Return the `System` subclass for a service's `kind`, or None if there is none."""
-        exists = Path(kind).is_file() if is_user_file(kind) else kind in self.systems
-        return self.load_system(kind) if exists else None

@@ -20,7 +20,9 @@ from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.placement import with_service_names
+from chaosctl.experiment.suggestions import find_misspelling
 from chaosctl.experiment.timeouts import Timeouts
+from chaosctl.experiment.toml.compose_file import is_compose_file, read_experiment_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse
@@ -42,11 +44,6 @@ from chaosctl.experiment.validation.tables import (
 from chaosctl.experiment.validation.thresholds import convert_thresholds
 from chaosctl.experiment.values import TomlTable, toml_text
 from chaosctl.experiment.variables import fill_plain_variables
-from chaosctl.services.compose.project import is_compose_file
-from chaosctl.services.compose.services import add_compose_services
-from chaosctl.services.compose.starter import read_experiment_file
-from chaosctl.services.experiment.validation.effects import check_application
-from chaosctl.services.experiment.validation.files import read_templates
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import safe_name
 
@@ -69,9 +66,9 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     diagnostics = Diagnostics(file, text)
     data = _parse_with_overrides(text, catalogue, overrides, diagnostics)
     expand_short_form(data, diagnostics)
-    fill_plain_variables(data, diagnostics)
-    add_compose_services(data, diagnostics)
-    read_templates(data, diagnostics)
+    if isinstance(system := data.get("system"), dict) and ("services" in system or "compose" in system):
+        fill_plain_variables(data, diagnostics)
+        catalogue.load_scope("services").include_files(data, diagnostics)
 
     # The user's Python files may define more patterns, faults and checks.
     code = read_own_code(data, diagnostics)
@@ -125,7 +122,7 @@ def _parse_with_overrides(
                 diagnostics.inherited_places["system", "services", name, "settings", key] = place
         if not inherited.has_own_requests:
             raise BadInput(f"{application}: trials need workload.scenario or [expect.effects]. Use `run`.")
-        data = with_application(data, application)
+        data = with_application(data, application, catalogue.load_scope("services"))
     diagnostics.override_by_path, override_errors = apply_overrides(data, overrides)
     if override_errors:
         raise BadInput(override_errors)
@@ -134,7 +131,10 @@ def _parse_with_overrides(
 
 def _select_scope(data: TomlTable, catalogue: Catalogue) -> type[Scope]:
     """Return the class for the subject that the raw TOML names. Of several, the first in the catalogue counts."""
+    system = data.get("system")
     for key in catalogue.subjects:
+        if isinstance(system, dict) and key not in system and not find_misspelling(key, system):
+            continue  # Asking its class would import a subject that the file does not mention.
         scope_class: type[Scope] = catalogue.load_scope(key)
         if scope_class.is_named(key, data, catalogue):
             return scope_class
@@ -149,7 +149,7 @@ def _check_semantics(scope: Scope) -> None:
     scope.check_subject()
     check_regions(scope)
     check_network(scope)
-    check_application(scope)
+    scope.check_own_requests()
     check_faults(scope)
     check_expect(scope)
     for number, step in enumerate(scope.experiment.workload.script):

@@ -13,9 +13,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from chaosctl.experiment.nemeses import default_slot_s, schedule_faults, untimed_faults
+from chaosctl.experiment.promises import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import TomlTable, duration_text, parse_share, toml_assignments
-from chaosctl.services.experiment.workloads import DEFAULT_CHECKS
 from chaosctl.support.errors import BadInput
 
 WORKLOADS = (

@@ -17,18 +17,15 @@ still works after a fix that adds a service.
 from collections.abc import Sequence
 from pathlib import Path
 
+from chaosctl.experiment.toml.compose_file import read_experiment_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse
-from chaosctl.experiment.toml.short_form import expand_short_form, service_tables, write_short_form
+from chaosctl.experiment.toml.short_form import expand_short_form, write_short_form
+from chaosctl.experiment.validation.scope import APPLICATION_KEYS, Scope
 from chaosctl.experiment.values import TomlTable, toml_assignments
 from chaosctl.experiment.variables import fill_plain_variables
-from chaosctl.services.compose.services import absolute_compose_files
-from chaosctl.services.compose.starter import read_experiment_file
-from chaosctl.services.experiment.validation.effects import APPLICATION_KEYS
-from chaosctl.support.masking import expand
 from chaosctl.support.text import safe_name
-from chaosctl.support.user_code import is_user_file
 
 INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle")
 """The keys that come from the application's file."""
@@ -82,14 +79,14 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
     return application_file
 
 
-def with_application(data: TomlTable, file: Path) -> TomlTable:
+def with_application(data: TomlTable, file: Path, scope_class: type[Scope]) -> TomlTable:
     """Return `data` with the system, the requests and the effects of the application's `file`, which must be valid."""
     application = _read(file)
     apply_overrides(application, data.get("set", []))
 
     expand_short_form(application, Diagnostics(str(file)))
     fill_plain_variables(application, Diagnostics(str(file)))
-    _make_paths_absolute(application, file.parent.resolve())  # This file may be in another folder.
+    scope_class.make_paths_absolute(application, file.parent.resolve())  # This file may be in another folder.
     write_short_form(application["system"])  # The keys of this file and its overrides come on top.
 
     inherited: TomlTable = {"recovery_timeout": RECOVERY_TIMEOUT} | _only(application, INHERITED_TOP_LEVEL_KEYS)
@@ -102,26 +99,6 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
 
     own = {key: value for key, value in data.items() if key not in ("application", "set")}
     return _merge(inherited, own)
-
-
-def _make_paths_absolute(application: TomlTable, folder: Path) -> None:
-    """Replace the paths that are relative to the application's `folder`, in place."""
-    for service in service_tables(application["system"]).values():
-        # "{data}" is no path: it stands for a folder that chaosctl makes for each node.
-        if "start" in service and service.get("folder") != "{data}":
-            service["folder"] = str((folder / service.get("folder", "")).resolve())
-        for name, template in service.get("files", {}).items():
-            if isinstance(template, str):
-                service["files"][name] = str(folder / expand(template))
-        if "ca_file" in service:
-            service["ca_file"] = str(folder / service["ca_file"])
-        if is_user_file(service.get("kind")):
-            service["kind"] = str((folder / service["kind"]).resolve())
-    absolute_compose_files(application["system"], folder)
-
-    workload = application.get("workload", {})
-    if "scenario" in workload:
-        workload["folder"] = str((folder / workload.get("folder", "")).resolve())
 
 
 def _only(table: TomlTable, keys: Sequence[str]) -> TomlTable:

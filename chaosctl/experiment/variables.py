@@ -36,9 +36,6 @@ SCRIPT_SUFFIXES = (".py", ".js", ".rb", ".pl", ".sh")
 
 def fill_plain_variables(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Replace the references in the plain texts of a parsed file, in place. Raises BadInput if one is not set."""
-    system = data.get("system")
-    if not isinstance(system, dict) or not ("services" in system or "compose" in system):
-        return
     tables = tables_with_secrets(data)
     secret_paths = {path for table_path, table in tables.items() for path in _secret_paths(table, table_path)}
     earlier_error_count = len(diagnostics)

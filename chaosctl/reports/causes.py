@@ -23,9 +23,9 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.applications.records.trials import TrialEnded
 from chaosctl.experiment.model import POWER_CUT
+from chaosctl.experiment.promises import PROMISES, promises_for, why_it_forgets
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.summary import overall_value
-from chaosctl.services.experiment.workloads import PROMISES, promises_for, why_it_forgets
 from chaosctl.support.units import NS_PER_S
 
 ERROR_LINE = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)

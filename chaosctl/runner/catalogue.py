@@ -1,4 +1,4 @@
-"""Looks up patterns, systems, faults, workloads, checks and metrics by name.
+"""Looks up subjects, patterns, faults, workloads, checks and metrics by name.
 
 Each package has a registry in its `__init__.py` that maps names to "module:attribute" strings. Entries are imported on
 first use, so validating a file loads only the pattern that it names. A name that ends in ".py" is not in a registry: it
@@ -20,8 +20,6 @@ from chaosctl.faults import FAULTS
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.subjects import SUBJECTS, load_scope
 from chaosctl.runner.workloads import WORKLOADS
-from chaosctl.services.servers import SYSTEMS
-from chaosctl.services.servers.system import load_system
 from chaosctl.support.registry import load, load_user_class
 from chaosctl.support.user_code import is_user_file
 
@@ -41,8 +39,6 @@ def catalogue() -> "Catalogue":
     return Catalogue(
         subjects=SUBJECTS,
         load_scope=load_scope,
-        systems=tuple(SYSTEMS),
-        load_system=load_system,
         patterns=tuple(PATTERNS),
         load_pattern=load_pattern,
         faults=tuple(FAULTS),

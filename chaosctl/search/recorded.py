@@ -12,13 +12,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import ClassVar
 
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.applications.records.exploration import Search
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import ExpectTable, Experiment
+from chaosctl.experiment.toml.compose_file import read_experiment_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.parsing import decode, parse
 from chaosctl.experiment.toml.positions import path_text
@@ -26,9 +26,6 @@ from chaosctl.experiment.toml.short_form import written_path
 from chaosctl.experiment.values import toml_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.recording.trust import untrusted_files
-from chaosctl.services.compose.starter import read_experiment_file
-from chaosctl.services.experiment.workloads import INTERFACES
-from chaosctl.services.servers.system import System
 from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import UserCode, is_user_file
 
@@ -49,12 +46,10 @@ def recorded_experiment(run: StoredRun, changes: Sequence[str] = ()) -> Experime
             # The placeholder has no options. `[swarm]` lists other values for keys, and may name those options too.
             overrides += [f'{key}.kind="{PLACEHOLDER_KIND}"', f"{key}.options={{}}", "swarm={}"]
 
-    built_in = catalogue()
     restricted_catalogue = replace(
-        built_in,
+        catalogue(),
         activate_code=partial(_activate_if_trusted, run),
-        systems=(*built_in.systems, PLACEHOLDER_KIND),
-        load_system=lambda kind: built_in.load_system(kind) if kind in built_in.systems else _PlaceholderSystem,
+        placeholder_kind=PLACEHOLDER_KIND,
     )
     return load_file(run.folder / EXPERIMENT_FILE, restricted_catalogue, overrides)
 
@@ -77,16 +72,3 @@ def _activate_if_trusted(run: StoredRun, code: UserCode) -> None:
         advice = f"If you trust it, run it once: chaosctl run {run.folder / EXPERIMENT_FILE}"
         raise BadInput(f"{run.folder}: needs {files[0]}, which you have never run. {advice}")
     code.activate()
-
-
-class _PlaceholderSystem(System):
-    """Claims to have a leader and every workload, so that validation accepts whatever the real system allowed.
-
-    It needs no default settings: the run wrote those of the real system into its experiment file.
-    """
-
-    workloads: ClassVar[tuple[str, ...]] = tuple(INTERFACES)
-
-    @classmethod
-    def has_leader(cls) -> bool:
-        return True

@@ -143,8 +143,6 @@ def catalogue() -> Catalogue:
         load_check=lambda _name: object,
         subjects=SUBJECTS,
         load_scope=load_scope,
-        systems=(),
-        load_system={}.__getitem__,
         patterns=tuple(PATTERNS),
         load_pattern=PATTERNS.__getitem__,
         faults=tuple(FAULTS),

@@ -18,6 +18,8 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.services.experiment.default_plan import default_plan
+from chaosctl.services.servers import SYSTEMS
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
 
@@ -139,9 +141,9 @@ def test_a_value_of_the_wrong_type_causes_no_traceback(value):
             load_file(SHOP, catalogue(), [f"{key}={value}"])
 
 
-@pytest.mark.parametrize("kind", catalogue().systems)
+@pytest.mark.parametrize("kind", SYSTEMS)
 def test_every_server_can_stand_beside_an_application(kind):
-    port = catalogue().load_system(kind).ports[0]
+    port = load_system(kind).ports[0]
     overrides = [f"system.services.more.kind={kind}", f'system.environment.MORE="{{more:{port}}}"']
     experiment = load_file(SHOP, catalogue(), [*overrides, 'expect={ effects.paid.command = ["true"] }'])
     assert {"crash-more", "reset-worker-to-more"} <= {fault.name for fault in experiment.faults}

@@ -8,6 +8,8 @@ from chaosctl.experiment import library
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.services.servers import SYSTEMS
+from chaosctl.services.servers.system import load_system
 
 MIN_DESCRIPTION_CHARS = 20
 
@@ -34,7 +36,7 @@ def test_every_experiment_is_the_same_after_dump_and_load(experiments):
 def test_every_pattern_and_system_has_an_experiment(experiments):
     systems = [experiment.system for experiment in experiments.values()]
     assert {system.pattern for system in systems if system.pattern} == set(catalogue().patterns)
-    testable = {kind for kind in catalogue().systems if catalogue().load_system(kind).workloads}
+    testable = {kind for kind in SYSTEMS if load_system(kind).workloads}
     assert {system.tested_server.kind for system in systems if system.tested_server} == testable
 
 

@@ -31,8 +31,8 @@ from chaosctl.applications.oracle.undone import effects_in
 from chaosctl.applications.records.trials import KnownEffect, KnownLock, KnownRequest, KnownService, UsualMessage
 from chaosctl.applications.reference.behavior import is_among
 from chaosctl.experiment.model import EffectQuery
+from chaosctl.experiment.promises import why_it_forgets
 from chaosctl.faults.network.labelled import LabelledMessage, common_label
-from chaosctl.services.experiment.workloads import why_it_forgets
 from chaosctl.services.requests.scenario import Request
 from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.errors import RunError

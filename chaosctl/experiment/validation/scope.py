@@ -12,12 +12,14 @@ follow-up errors.
 """
 
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any, ClassVar
 
 import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable, SystemTable, is_client, means_clients
+from chaosctl.experiment.promises import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -25,7 +27,6 @@ from chaosctl.experiment.topology import Topology
 from chaosctl.experiment.values import TomlTable
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern
-from chaosctl.services.experiment.workloads import DEFAULT_CHECKS
 
 MAELSTROM_SERVICES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
 """The key-value stores and the timestamp oracle that nodes can send messages to, as in Jepsen's Maelstrom."""
@@ -42,6 +43,8 @@ FOLLOWER = "follower"
 RESERVED_NODE_NAMES = (RUNNER, *MAELSTROM_SERVICES, *GENERIC_TARGETS, *LEADER_TARGETS, "rest", "clients")
 """Names that no node may have."""
 
+APPLICATION_KEYS = ("effects", "outcomes", "pending", "deadline", "ignore", "accept")
+"""The keys of `[expect]` that only an application has."""
 
 SUBJECT_KEYS: dict[tuple[str, ...], str] = {
     ("system", "broken"): "only patterns have this key. Pass arguments to your own node instead.",
@@ -102,7 +105,15 @@ class Scope:
         self.nodes = None if has_invalid_nodes else tuple(dict.fromkeys(filter(None, experiment.system.node_names())))
         self.regions = None if diagnostics.has_error_at("network", "regions") else tuple(experiment.network.regions)
 
-    # The steps of loading, in their order. The first three see the raw TOML, whose values may have any type.
+    # The steps of loading, in their order. The class methods see the raw TOML, whose values may have any type.
+
+    @classmethod
+    def make_paths_absolute(cls, data: TomlTable, folder: Path) -> None:
+        """Replace the paths that are relative to `folder`, in place, so that another file can inherit them."""
+
+    @classmethod
+    def include_files(cls, data: TomlTable, diagnostics: Diagnostics) -> None:
+        """Add what the file takes from other files, such as a Compose project, in place."""
 
     @classmethod
     def is_named(cls, key: str, data: TomlTable, catalogue: Catalogue) -> bool:
@@ -122,6 +133,15 @@ class Scope:
 
     def check_subject(self) -> None:
         """Check what only this kind of subject demands of the file."""
+
+    def check_own_requests(self) -> None:
+        """Check the scenario and what `[expect]` says of effects. Only services have these, and can say why."""
+        experiment = self.experiment
+        values = [experiment.has_own_requests, experiment.workload.scenario, experiment.workload.folder]
+        values += [getattr(experiment.expect, key) for key in APPLICATION_KEYS]
+        if any(values):
+            services_scope = self.catalogue.load_scope("services")
+            services_scope(experiment, self.catalogue, self.diagnostics, self.selection).check_own_requests()
 
     def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
         """Report a fault that cannot be applied to this kind of subject."""

@@ -11,7 +11,7 @@ its unfinished work (see `verdict/liveness.py`).
 from collections.abc import Collection, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Literal
+from typing import Literal, Protocol, Self, cast
 
 import msgspec
 import trio
@@ -23,10 +23,9 @@ from chaosctl.node.pattern import MESSAGE_BROKER, Backend, BrokerSync, server_of
 from chaosctl.runner.data_folders import small_disk
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import Launch, Runtime
-from chaosctl.services.backends.launch import BackendServer, database_address
-from chaosctl.services.linux.users import copy_with_owners
-from chaosctl.services.servers.redis import DURABILITY_PROMISES
 from chaosctl.support.errors import RunError
+from chaosctl.support.extensions import BACKENDS
+from chaosctl.support.registry import load
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 READY_TIMEOUT_S = 20.0
@@ -39,6 +38,40 @@ MAX_FAILED_START_NS = 2 * NS_PER_S
 """An exit this soon after a restart means that the data was still locked, and is not an error."""
 
 
+class Server(Protocol):
+    """What the runner needs to know of a database or a broker. `BACKENDS` names the class that knows it."""
+
+    @classmethod
+    def install_command(cls, kind: str) -> str | None:
+        """Return the command that installs this kind of server, if it is missing."""
+
+    @classmethod
+    def database(cls, kind: Backend, folder: Path) -> Self: ...
+
+    @classmethod
+    def broker(cls, sync: BrokerSync, folder: Path) -> Self: ...
+
+    @property
+    def address(self) -> str: ...
+
+    @property
+    def promise(self) -> str:
+        """What a broker keeps through a crash. It is empty for a database."""
+
+    def create_data(self, template: Path | None) -> None:
+        """Create the data folder. Copying an unused `template` is faster than initializing it. Blocks."""
+
+    def command(self) -> list[str]:
+        """Return the command that starts the server."""
+
+    def is_serving(self) -> bool:
+        """Return whether the server answers. Blocks."""
+
+
+def server_class() -> type[Server]:
+    return cast("type[Server]", load(BACKENDS["server"]))
+
+
 class BackendState(msgspec.Struct):
     """One backend and the state of its process."""
 
@@ -46,9 +79,8 @@ class BackendState(msgspec.Struct):
     node: str
     """The node that uses the database, or the runner for the message broker."""
     kind: Backend | Literal["redis"]
-    server: BackendServer
+    server: Server
     folder: Path
-    address: str
     incarnation: int = -1
     """The number of the current process. It is 0 after the first start, and -1 before."""
     is_running: bool = False
@@ -71,23 +103,14 @@ def create_backends(
     for node, kind in databases.items():
         name = server_of(node)
         data = root / name / "data"
-        address = database_address(kind, data)
-        database = BackendServer(kind, data, address)
+        database = server_class().database(kind, data)
         states.append(
-            BackendState(
-                name,
-                node,
-                kind,
-                server=database,
-                folder=data,
-                address=address,
-                has_small_disk=name in with_small_disk,
-            )
+            BackendState(name, node, kind, server=database, folder=data, has_small_disk=name in with_small_disk)
         )
     if broker_sync is not None:
         data = root / MESSAGE_BROKER / "data"
-        redis = BackendServer("redis", data, str(data), {"sync": broker_sync})
-        states.append(BackendState(MESSAGE_BROKER, RUNNER, "redis", server=redis, folder=data, address=str(data)))
+        redis = server_class().broker(broker_sync, data)
+        states.append(BackendState(MESSAGE_BROKER, RUNNER, "redis", server=redis, folder=data))
     return states
 
 
@@ -103,20 +126,20 @@ class Backends:
     def addresses(self) -> dict[str, str]:
         """Return the value of `Settings.database` for each node."""
         return {
-            state.node: f"{state.kind}:{state.address}"
+            state.node: f"{state.kind}:{state.server.address}"
             for name, state in self._states.items()
             if name != MESSAGE_BROKER
         }
 
     def broker_address(self) -> str:
         """Return the value of `Settings.broker`, which is empty without a broker."""
-        return self._states[MESSAGE_BROKER].address if MESSAGE_BROKER in self._states else ""
+        return self._states[MESSAGE_BROKER].server.address if MESSAGE_BROKER in self._states else ""
 
     async def start_all(self) -> None:
         """Create and start all servers, and wait until they are ready. Raises RunError if one is not."""
         templates: dict[str, Path] = {}  # The first data folder of each kind. Further servers get a copy of it.
         for state in self._states.values():
-            await trio.to_thread.run_sync(_create_data, state, templates.get(state.kind))
+            await trio.to_thread.run_sync(state.server.create_data, templates.get(state.kind))
             templates.setdefault(state.kind, state.folder)
         for state in self._states.values():
             if state.has_small_disk:  # Not in a worker thread, which may be outside the mount namespace.
@@ -198,7 +221,7 @@ class Backends:
         state.started_ns = self._runtime.now_ns()
         settings = Settings(directory=str(state.folder))
         command = state.server.command()
-        promise = DURABILITY_PROMISES[state.server.options["sync"]] if name == MESSAGE_BROKER else ""
+        promise = state.server.promise
         self._journal.event(
             ServerStarted, node=state.node, server=name, incarnation=state.incarnation, kind=state.kind, promise=promise
         )
@@ -210,10 +233,3 @@ class Backends:
             if not state.is_running:
                 raise RunError(f"{name} exited before it was ready. See {state.folder.parent / 'stderr.log'}")
             await trio.sleep(POLL_S)
-
-
-def _create_data(state: BackendState, template: Path | None) -> None:
-    """Create a server's data directory. Copying an unused `template` is faster than initializing it. Blocks."""
-    if template is not None:
-        copy_with_owners(template, state.folder)
-    state.server.command()  # This only prepares the folder and returns the command. It starts no process.

@@ -36,6 +36,7 @@ from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError
+from chaosctl.support.extensions import BACKENDS
 from chaosctl.support.process_tree import (
     adopt_orphans,
     descendants,
@@ -44,6 +45,7 @@ from chaosctl.support.process_tree import (
     signal_tree,
     signal_when_orphaned,
 )
+from chaosctl.support.registry import load
 
 READ_BYTES = 1 << 16
 
@@ -253,6 +255,8 @@ def _preload_pattern(settings: Settings) -> None:
     """Import the pattern and build its handler table, so that forked children find both cached."""
     for name in PRELOADED_MODULES:
         importlib.import_module(name)
+    if settings.database or settings.broker:
+        load(BACKENDS["clients"])
     dispatch = importlib.import_module("chaosctl.node.dispatch")
     with contextlib.suppress(BadInput):  # The node reports this error on its own stderr.
         roles = load_pattern(settings.pattern).role_classes(settings.broken)

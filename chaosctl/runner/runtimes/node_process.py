@@ -24,11 +24,13 @@ from typing import NoReturn
 import trio
 
 from chaosctl.node.host import MAX_LOST_SYNCS, Disk, Settings, run_time_ns
+from chaosctl.node.incarnation import Backends
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
-from chaosctl.services.backends.servers import ServerBackends
 from chaosctl.support.error_messages import node_exit_line
 from chaosctl.support.errors import NODE_EXIT_PREFIX, BadInput, ExitCode
+from chaosctl.support.extensions import BACKENDS
+from chaosctl.support.registry import load
 
 STDIN = 0
 STDOUT = 1
@@ -262,7 +264,8 @@ async def read_lines(descriptor: int) -> AsyncIterator[bytes]:
 def _run(pattern: Pattern, settings: Settings, directory: Path) -> None:
     host = StdioHost(settings, directory)
     try:
-        backends = ServerBackends(settings, pattern.broker_role)
+        has_servers = settings.database or settings.broker
+        backends = load(BACKENDS["clients"])(settings, pattern.broker_role) if has_servers else Backends()
         trio.run(_serve, host, Node(host, pattern, settings, backends))
     finally:
         host.stdout.drain()

@@ -23,10 +23,9 @@ from types import TracebackType
 import msgspec
 
 from chaosctl.node.host import Settings
-from chaosctl.runner.data_folders import small_disk
+from chaosctl.runner.data_folders import remove_disk, small_disk
 from chaosctl.runner.data_folders.shared_memory import remove_shared_memory
 from chaosctl.runner.data_folders.short_paths import remove_short_path
-from chaosctl.services.linux.power_cut import remove_disk
 
 SUPERVISOR_PROGRAM = (
     "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runner.runtimes._supervising import main; main()"

@@ -16,7 +16,7 @@ from chaosctl.node.node import Node
 from chaosctl.node.pattern import AlwaysAnswering, server_of
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import load_workload
-from chaosctl.runner.cluster.backends import BackendState, create_backends
+from chaosctl.runner.cluster.backends import BackendState, create_backends, server_class
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.data_folders.small_disk import enter_mount_namespace
 from chaosctl.runner.health import Serving
@@ -25,7 +25,6 @@ from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject
 from chaosctl.runner.workloads.workload import Workload
-from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import MissingRequirement
 from chaosctl.support.units import to_ns
 from chaosctl.support.user_code import is_user_file
@@ -152,7 +151,7 @@ class PatternSubject(Subject):
     def check_machine(self) -> None:
         not_run = f"{self.experiment.name}: unknown, not run"
         for kind in self.backend_kinds:
-            if install_command := load_system(kind).install_command():
+            if install_command := server_class().install_command(kind):
                 raise MissingRequirement(f"{not_run}: {kind} is not installed. Run: {install_command}")
         # A disk that a fault can fill is a file system of its own, which must be mounted.
         if self._backends_with_disk_faults() and (why_not := enter_mount_namespace()):

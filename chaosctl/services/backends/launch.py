@@ -5,11 +5,13 @@ import sys
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from chaosctl.runner.data_folders.short_paths import short_path
 from chaosctl.services.backends.connection import ConnectionLost, Connector
 from chaosctl.services.backends.dialect import DIALECTS, load_dialect
+from chaosctl.services.linux.users import copy_with_owners
+from chaosctl.services.servers.redis import DURABILITY_PROMISES
 from chaosctl.services.servers.system import load_system
 
 
@@ -24,12 +26,33 @@ def database_address(kind: str, folder: Path) -> str:
 
 @dataclass(frozen=True)
 class BackendServer:
-    """PostgreSQL, MariaDB or Redis, with its data in `folder`. The address of Redis is that folder too."""
+    """The runner's `Server`: PostgreSQL, MariaDB or Redis with its data in `folder`, where Redis also listens."""
 
     kind: str
     folder: Path
     address: str
     options: dict[str, Any] = field(default_factory=dict)
+
+    @classmethod
+    def install_command(cls, kind: str) -> str | None:
+        return load_system(kind).install_command()
+
+    @classmethod
+    def database(cls, kind: str, folder: Path) -> Self:
+        return cls(kind, folder, database_address(kind, folder))
+
+    @classmethod
+    def broker(cls, sync: str, folder: Path) -> Self:
+        return cls("redis", folder, str(folder), {"sync": sync})
+
+    @property
+    def promise(self) -> str:
+        return DURABILITY_PROMISES[self.options["sync"]] if self.kind == "redis" else ""
+
+    def create_data(self, template: Path | None) -> None:
+        if template is not None:
+            copy_with_owners(template, self.folder)
+        self.command()  # This only prepares the folder and returns the command. It starts no process.
 
     def command(self) -> list[str]:
         """Return the command that starts the server. If its data folder is missing, create that first, which blocks."""

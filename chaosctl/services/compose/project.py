@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from chaosctl.experiment.toml.compose_file import is_compose_file
 from chaosctl.support.errors import BadInput, MissingRequirement
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
@@ -169,10 +170,6 @@ class ComposeProject(msgspec.Struct, frozen=True):
             name: read_small_file(Path(secret["file"])) if "file" in secret else secret.get("content", "")
             for name, secret in self.settings.get("secrets", {}).items()
         }
-
-
-def is_compose_file(file: Path) -> bool:
-    return file.suffix in (".yaml", ".yml")
 
 
 def find_compose_files(folder: Path) -> list[Path]:

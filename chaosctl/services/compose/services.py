@@ -18,6 +18,7 @@ from pathlib import Path
 
 from chaosctl.experiment.model import SINGLE_SERVICE_NAME
 from chaosctl.experiment.suggestions import unknown_name_text
+from chaosctl.experiment.toml.compose_file import is_compose_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.short_form import service_tables
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
@@ -26,7 +27,6 @@ from chaosctl.services.compose.image import image_of
 from chaosctl.services.compose.project import (
     ComposeProject,
     ComposeService,
-    is_compose_file,
     override_file_of,
     read_project,
     with_override_file,

@@ -4,13 +4,12 @@ Its opening only names the Compose file. `chaosctl explore compose.yaml -- pytes
 `chaosctl new application` adds a scenario and what chaosctl has recognised, for the user to change.
 """
 
-import re
 from pathlib import Path
 
-from chaosctl.experiment.toml.parsing import read_file
+from chaosctl.experiment.toml.compose_file import opening_lines
 from chaosctl.experiment.values import toml_key, toml_text
 from chaosctl.services.compose.entry import entry_choices, ranked_programs
-from chaosctl.services.compose.project import is_compose_file, read_project, with_override_file
+from chaosctl.services.compose.project import read_project, with_override_file
 from chaosctl.services.compose.remedies import free_file_name, remedies_for
 from chaosctl.services.compose.services import derive_tables, name_services
 
@@ -29,12 +28,6 @@ _WORKLOAD = """\
 # so it names what it creates after $CHAOSCTL_ID. In its arguments, these two are {url} and {id}.
 scenario = ["curl", "--fail", "--request", "POST", "{url}/orders/{id}"]
 """
-
-
-def read_experiment_file(file: Path) -> bytes:
-    """Return the content of an experiment file, or the experiment that a Compose file stands for."""
-    content = read_file(file)  # Raises BadInput if it is missing.
-    return _opening(file.resolve().parent, file.name).encode() if is_compose_file(file) else content
 
 
 def compose_starter(file: Path) -> dict[Path, str]:
@@ -66,10 +59,4 @@ def compose_starter(file: Path) -> dict[Path, str]:
     for name, table in tables.items():
         keys = [key for key in ("kind", "once", "stub") if key in table]
         lines += [f"# {toml_key(name)}.{key} = {toml_text(table[key])}" for key in keys]
-    return {Path(STARTER_FILE): _opening(Path.cwd(), compose) + "\n".join(lines) + "\n"} | second_file
-
-
-def _opening(folder: Path, compose: str | list[str]) -> str:
-    """Return the first lines of an experiment that is named after the project's folder, as Compose names a project."""
-    name = re.sub(r"[^a-z0-9]+", "-", folder.name.lower()).strip("-") or "application"
-    return f"name = {toml_text(name)}\n\n[system]\ncompose = {toml_text(compose)}\n"
+    return {Path(STARTER_FILE): opening_lines(Path.cwd(), compose) + "\n".join(lines) + "\n"} | second_file

@@ -12,11 +12,11 @@ import re
 from collections.abc import Iterator
 from typing import Literal
 
-from chaosctl.experiment.catalogue import LoadSystem
 from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, SystemTable, means_clients
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, placeholders
 from chaosctl.experiment.targets import Target, target_names
 from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.services.experiment.systems import LoadSystem
 
 PACKET_FAULTS = ("loss", "duplicate", "reorder")
 """Faults that affect single packets, which a TCP proxy cannot apply."""

@@ -17,9 +17,10 @@ import re
 
 import msgspec
 
-from chaosctl.experiment.catalogue import Catalogue, SystemClass
+from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import APPLICATION_WORKLOAD, Experiment, OperationTable, ServiceTable, SystemTable
 from chaosctl.experiment.placement import with_service_names
+from chaosctl.experiment.promises import DEFAULT_CHECKS, promised_checks
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.short_form import is_short_form, service_tables
@@ -28,7 +29,8 @@ from chaosctl.experiment.toml.type_hints import is_share
 from chaosctl.experiment.values import TomlTable, duration_text, parse_share
 from chaosctl.services.experiment.connections import calls
 from chaosctl.services.experiment.default_plan import default_plan
-from chaosctl.services.experiment.workloads import DEFAULT_CHECKS, INTERFACES, STANDARD_OPERATIONS, promised_checks
+from chaosctl.services.experiment.systems import SystemClass, find_system
+from chaosctl.services.experiment.workloads import INTERFACES, STANDARD_OPERATIONS
 
 CAS_SHARE = 0.2
 """The default share of compare-and-set operations."""
@@ -88,7 +90,7 @@ def _add_system_defaults(data: TomlTable, system: SystemTable, catalogue: Catalo
     is_alone = len(tables) == 1
     for name, table in tables.items():
         service = system.services[name]
-        server_class = catalogue.find_system(service.kind)
+        server_class = find_system(service.kind, catalogue)
         if server_class:
             _add_server_defaults(table, server_class, is_tested=is_alone)
         if _is_tls_required(name, system) and isinstance(table.setdefault("settings", {}), dict):
@@ -148,7 +150,7 @@ def _add_workload(data: TomlTable, draft: Experiment, catalogue: Catalogue) -> N
     if _has_own_requests(data, draft.system):
         workload.setdefault("kind", APPLICATION_WORKLOAD)
         workload.setdefault("pinned", True)  # Its requests name their replica.
-    elif server and (server_class := catalogue.find_system(server.kind)):
+    elif server and (server_class := find_system(server.kind, catalogue)):
         _add_server_workload(data, draft, server_class)
     else:
         _add_program_workload(data, draft)

@@ -1,16 +1,10 @@
-"""The standard workloads of a service: the operations that each one sends, and the checks that it must then pass.
+"""The standard workloads of a service, and the operations that each one sends.
 
 A service can have a workload if it offers the operations of that workload's `Interface`.
-
-By default, a service must return current data, keep it through crashes, and deliver each message once. A *promise* in
-`expect.promise` relaxes one of these demands. With `promise = "eventual"`, a key-value store may return old values for
-a while, so it gets the check "eventual-reads" in place of "linearizable".
-
-The promises "no-fsync" and "no-durability" change no checks. They remove some default faults (default_plan.py).
+`experiment/promises.py` has the checks that it must then pass.
 """
 
-from collections.abc import Collection, Mapping
-from typing import NamedTuple
+from collections.abc import Mapping
 
 import msgspec
 
@@ -50,66 +44,3 @@ INTERFACES: dict[str, Interface] = {
 """The workloads that a service can have."""
 
 STANDARD_OPERATIONS = sorted({name for interface in INTERFACES.values() for name in interface.operations})
-
-DEFAULT_CHECKS: dict[str, tuple[str, ...]] = {
-    "echo": ("echo",),
-    "unique-ids": ("unique-ids",),
-    "broadcast": ("set-full",),
-    "g-set": ("set-full",),
-    "g-counter": ("counter-sums",),
-    "pn-counter": ("counter-sums",),
-    "kafka": ("kafka",),
-    "key-value": ("linearizable",),
-    "queue": ("total-queue",),
-    "lock": ("mutual-exclusion", "fencing-tokens", "free-lock-granted"),
-    "bank": ("conservation", "ack-truth", "no-overdraft"),
-}
-"""The default checks by workload. Transactions have none, because their isolation level must be declared."""
-
-
-class Promise(NamedTuple):
-    """The behaviour that a promise allows, and the workloads to which it applies."""
-
-    allows: str
-    workloads: tuple[str, ...] | None = None
-    """None if it applies to every workload."""
-
-
-PROMISES = {
-    "eventual": Promise("reads may be stale for a while", ("key-value", "g-counter", "g-set")),
-    "cache": Promise("keys may vanish at any time", ("key-value",)),
-    "at-least-once": Promise("messages may come twice", ("queue",)),
-    "no-fsync": Promise("a power cut may lose data"),
-    "no-durability": Promise("a crash may lose data"),
-}
-
-
-def promises_for(workload: str) -> list[str]:
-    """Return the names of the promises that fit a workload."""
-    return [name for name, promise in PROMISES.items() if promise.workloads is None or workload in promise.workloads]
-
-
-def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]:
-    """Return the checks for a service with these promises.
-
-    The default check of "key-value" is strict, so a promise replaces it by a weaker one. The default checks of counters
-    and queues already allow stale reads and duplicates. So there the absence of the promise adds a stricter check.
-    """
-    match workload:
-        case "key-value" if "eventual" in promises:
-            return ("eventual-reads",)
-        case "key-value" if "cache" in promises:
-            return ("cache-reads",)
-        case "g-counter" if "eventual" not in promises:
-            return ("counter-sums", "counter-current")
-        case "queue" if "at-least-once" not in promises:
-            return ("total-queue", "single-delivery")
-        case _:
-            return DEFAULT_CHECKS.get(workload, ())
-
-
-def why_it_forgets(name: str, kind: str | None, options: Mapping[str, object]) -> str | None:
-    """Return why a server loses what it has acknowledged when it crashes, or None if it should not."""
-    if kind != "redis" or options.get("sync") != "default":
-        return None
-    return f"{name} is a Redis without `appendonly yes`, so a crash loses the jobs that it has acknowledged."

@@ -12,7 +12,6 @@ The order of calls: `mount_power_cut_disks` at the start of a run. For each faul
 
 import errno
 import os
-import shutil
 import struct
 import subprocess
 import sys
@@ -22,13 +21,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 
+from chaosctl.runner.data_folders import BACKING_STORE_NAME
 from chaosctl.runner.data_folders.shared_memory import remove_shared_memory
 from chaosctl.services.linux.programs import find_program, python_command
 from chaosctl.support.errors import MissingRequirement, pip_install_command
 from chaosctl.support.libc import call_libc
-
-BACKING_STORE_NAME = "disk"
-"""The name of the backing store next to a data folder: an image file, or a folder for FUSE."""
 
 DISK_BYTES = 4 * 1024**3
 """The image is sparse, so it takes only the space that is written."""
@@ -83,7 +80,7 @@ def sync_disk(folder_fd: int) -> None:
 
 def cut_power(folder: Path) -> None:
     """Discard the unsynced writes of a node that has just been killed."""
-    import fcntl  # noqa: PLC0415 - simulations load this module, also on Windows.
+    import fcntl  # noqa: PLC0415 - Windows lacks it.
 
     # A killed PostgreSQL leaves shared memory behind. Remove it now, because the file that names it may not survive.
     remove_shared_memory(folder)
@@ -102,14 +99,6 @@ def restore_power(folder: Path, timeout: float) -> None:
     _unmount(folder, timeout)
     _mount(folder)
     os.chdir(folder)
-
-
-def remove_disk(folder: Path) -> None:
-    """Delete the backing store of a data folder, if it has one."""
-    disk = folder.with_name(BACKING_STORE_NAME)
-    shutil.rmtree(disk, ignore_errors=True)
-    with suppress(OSError):
-        disk.unlink()
 
 
 # The ext4 disk, for root.

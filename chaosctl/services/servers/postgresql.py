@@ -56,7 +56,7 @@ SETUP_STATEMENTS = (
 LINUX_SETTINGS = {
     "recovery_init_sync_method": "syncfs",
     # A killed server leaves its shared memory behind. With these two settings, its first process creates all of it as
-    # System V segments. Linux records their creator, so linux/shared_memory.py can find and remove them.
+    # System V segments. Linux records their creator, so shared_memory.py can find and remove them.
     "dynamic_shared_memory_type": "sysv",
     "min_dynamic_shared_memory": "8MB",
 }

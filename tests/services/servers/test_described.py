@@ -21,6 +21,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.connections import transport_of
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, MissingRequirement
 from tests.conftest import HANG_TIMEOUT_S, Run
@@ -67,7 +68,7 @@ def run_file(tmp_path, monkeypatch):
 
 
 EXPERIMENTS_IN_CI = ("etcd/partition",)
-SYSTEM_EXPERIMENTS = [name for name in library.experiment_names() if name.partition("/")[0] in catalogue().systems]
+SYSTEM_EXPERIMENTS = [name for name in library.experiment_names() if name.partition("/")[0] in SYSTEMS]
 
 
 def suite_of(experiment):

@@ -13,16 +13,13 @@ tell an effect that is late from one that is lost.
     refunded = ["payment", "refund"]
 """
 
-from chaosctl.experiment.catalogue import LoadSystem
 from chaosctl.experiment.model import QUERY_SOURCES, QueryTable, ServiceTable, SystemTable
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.validation.scope import Scope
+from chaosctl.experiment.validation.scope import APPLICATION_KEYS, Scope
+from chaosctl.services.experiment.systems import LoadSystem, system_loader
 from chaosctl.services.experiment.validation.requests import check_placeholders
-
-APPLICATION_KEYS = ("effects", "outcomes", "pending", "deadline", "ignore", "accept")
-"""The keys of `[expect]` that only an application has."""
 
 SCENARIO_PLACEHOLDERS = ("url", "id")
 
@@ -178,7 +175,7 @@ def _check_query(scope: Scope, query: QueryTable, path: KeyPath) -> None:
         return
 
     (source,) = query.sources()
-    candidates = services_for(query, scope.experiment.system, scope.catalogue.load_system)
+    candidates = services_for(query, scope.experiment.system, system_loader(scope.catalogue))
     if not candidates:
         diagnostics.add((*path, source), "no service can answer this kind of query.", at_key=True)
     elif query.service is None and len(candidates) > 1 and source != "command":  # A command uses the first program.

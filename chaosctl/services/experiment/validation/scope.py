@@ -5,23 +5,30 @@ messages, but the traffic between the nodes only as TCP streams or IP packets. S
 `network = "packets"`, and a client has no connection that could be reset. If the file names the `endpoints` of nodes
 that already run, only a fault of the kind "command" can reach them.
 
-This package cannot import the kinds of faults, so the keys that only some of them have are read with `getattr`.
+A kind of fault is loaded only if a file names it, so the keys that only some have are read with `getattr`.
 """
+
+from pathlib import Path
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import Experiment, FaultTable, Match
 from chaosctl.experiment.placement import place_services
+from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.fault_order import has_end
 from chaosctl.experiment.validation.scope import SUBJECT_KEYS, Scope, Selection, undeclared_text, unknown_leader_text
 from chaosctl.experiment.values import TomlTable
+from chaosctl.services.compose.services import add_compose_services
 from chaosctl.services.experiment.connections import affects_clients, packet_settings, ports_of, transport_of
 from chaosctl.services.experiment.defaults import add_service_defaults
+from chaosctl.services.experiment.paths import make_paths_absolute
+from chaosctl.services.experiment.systems import find_system, system_loader
+from chaosctl.services.experiment.validation.effects import check_application
+from chaosctl.services.experiment.validation.files import read_templates
 from chaosctl.services.experiment.validation.requests import check_placeholders
 from chaosctl.services.experiment.validation.service_keys import check_service
-from chaosctl.services.experiment.workloads import PROMISES, promises_for
 
 _NO_DUPLICATES = "cannot affect the requests of clients: the service would have to do them twice."
 _NEEDS_START = "needs `start`: chaosctl did not start the nodes at these `endpoints`."
@@ -46,7 +53,7 @@ class ServicesScope(Scope):
         system = experiment.system
         self._transport = transport_of(experiment)
         self._has_endpoints = any(service.endpoints for service in system.services.values())
-        server_class = catalogue.find_system(system.tested_server and system.tested_server.kind)
+        server_class = find_system(system.tested_server and system.tested_server.kind, catalogue)
         self._tests_known_server = server_class is not None
 
         self.roles = tuple(system.nodes_by_service_role())
@@ -56,6 +63,15 @@ class ServicesScope(Scope):
             self.operations = None
         elif system.operations():
             self.operations = tuple(system.operations())
+
+    @classmethod
+    def make_paths_absolute(cls, data: TomlTable, folder: Path) -> None:
+        make_paths_absolute(data, folder)
+
+    @classmethod
+    def include_files(cls, data: TomlTable, diagnostics: Diagnostics) -> None:
+        add_compose_services(data, diagnostics)
+        read_templates(data, diagnostics)
 
     @classmethod
     def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
@@ -83,6 +99,9 @@ class ServicesScope(Scope):
             self.diagnostics.add(("system", "services"), f"no service gets requests. {advice}", at_key=True)
         self._check_network()
         self._check_labels()
+
+    def check_own_requests(self) -> None:
+        check_application(self)
 
     def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
         self.reject_pattern_values(fault, path)
@@ -122,8 +141,8 @@ class ServicesScope(Scope):
         addresses = []
         for name in system.replicas():
             service = system.services[name]
-            if not service.kind or self.catalogue.find_system(service.kind):  # An unknown server has no ports.
-                addresses += [f"{name}:{port}" for port in ports_of(service, system, self.catalogue.load_system)]
+            if not service.kind or find_system(service.kind, self.catalogue):  # An unknown server has no ports.
+                addresses += [f"{name}:{port}" for port in ports_of(service, system, system_loader(self.catalogue))]
         return tuple(addresses)
 
     def serving_nodes(self) -> tuple[str, ...]:

@@ -14,7 +14,6 @@ Clients send a program's `operations`. Either their names fit a standard workloa
 import re
 from collections.abc import Iterable
 
-from chaosctl.experiment.catalogue import SystemClass
 from chaosctl.experiment.model import APPLICATION_WORKLOAD, ServiceTable, is_client
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
@@ -22,9 +21,11 @@ from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import check_options
 from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, Scope
 from chaosctl.services.experiment.connections import transport_of
+from chaosctl.services.experiment.systems import SystemClass, find_system
 from chaosctl.services.experiment.validation.files import check_files
 from chaosctl.services.experiment.validation.requests import check_placeholders, check_ready, check_request
 from chaosctl.services.experiment.workloads import INTERFACES, STANDARD_OPERATIONS, Interface
+from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.masking import expand, references
 
 START_KEYS = ("start", "folder", "ready", "environment", "files")
@@ -146,9 +147,9 @@ class _Server(_Service):
 
     def check_own_keys(self) -> None:
         kind = self.table.kind or ""
-        server_class = self.scope.catalogue.find_system(kind)
+        server_class = find_system(kind, self.scope.catalogue)
         if server_class is None:
-            self.diagnostics.add(self.path("kind"), unknown_name_text("system", kind, self.scope.catalogue.systems))
+            self.diagnostics.add(self.path("kind"), unknown_name_text("system", kind, tuple(SYSTEMS)))
             return
 
         problem = "cannot stand beside `kind`, which already describes the system."

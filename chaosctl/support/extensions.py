@@ -1,0 +1,14 @@
+"""Where the core finds those parts of `services/` and `applications/` that no experiment file names.
+
+The core never imports its two extensions. What a file names, it finds in `SUBJECTS`, `WORKLOADS` and `CHECKS`, and
+everything else here. Each value is a reference for `registry.load`, so only a run that needs an extension loads it.
+"""
+
+BACKENDS = {
+    "server": "chaosctl.services.backends.launch:BackendServer",
+    "clients": "chaosctl.services.backends.servers:ServerBackends",
+}
+"""The two ends of a real database or broker below a pattern: what the runner starts, and what a node connects with."""
+
+RESULT_KINDS = {"explore.json": "chaosctl.applications.reports.result:ExplorationResult"}
+"""The `SearchResult` that reports show in place of a run, by the file that the search has left in the run's folder."""
