@@ -19,6 +19,7 @@ from os import PathLike
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Lock
+from typing import TYPE_CHECKING
 
 import msgspec
 import trio
@@ -28,8 +29,6 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.checking import check_history
 from chaosctl.analysis.importing.inference import HistoryOptions
-from chaosctl.applications.records.exploration import ApplicationExploration
-from chaosctl.applications.search import explore_application
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.values import toml_text
@@ -43,6 +42,9 @@ from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import UserCode
+
+if TYPE_CHECKING:
+    from chaosctl.applications.records.exploration import ApplicationExploration
 
 _RUN_LOCK = Lock()
 """Runs take turns, because the user's code of only one experiment can be active in a process."""
@@ -130,7 +132,7 @@ def explore(  # noqa: PLR0913 - one for each option of the command.
     workers: int | None = None,
     overrides: Mapping[str, object] | None = None,
     results: str | PathLike[str] = "results",
-) -> ApplicationExploration:
+) -> "ApplicationExploration":
     """Explore the application in an experiment file or a Compose file, and block until that ends.
 
     The arguments are the options of `chaosctl explore`; `seconds` is `--time`. The result has the fields of its JSON,
@@ -138,6 +140,8 @@ def explore(  # noqa: PLR0913 - one for each option of the command.
 
     Raises BadInput if the file is invalid, and another ChaosctlError if the application fails without faults.
     """
+    from chaosctl.applications.search import explore_application  # noqa: PLC0415 - `run` does not need it.
+
     set_arguments = [f"{key}={toml_text(value)}" for key, value in (overrides or {}).items()]
     if workers is not None and workers < 1:
         raise BadInput("workers: must be at least 1.")

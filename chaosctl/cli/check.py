@@ -13,20 +13,20 @@ import typer
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.findings import CheckResult
-from chaosctl.analysis.history.files.folder import METRICS_FILE, VERDICT_FILE, write_json
+from chaosctl.analysis.history.files.folder import METRICS_FILE, SEARCH_FILE, VERDICT_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.importing.checking import CheckedHistory, check_history
 from chaosctl.analysis.importing.inference import HistoryOptions
 from chaosctl.analysis.verdict.decide import judge
-from chaosctl.applications.records.exploration import ApplicationExploration, Search, read_search
 from chaosctl.cli.options import Overrides, RecordedResults
 from chaosctl.cli.output import print_json
 from chaosctl.cli.progress import showing_progress
-from chaosctl.cli.report import print_exploration
+from chaosctl.cli.report import print_search_result
 from chaosctl.reports.history_text import text_of
 from chaosctl.reports.html.page import drawing_of
+from chaosctl.reports.search_result import SearchResult
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import BadInput, Diagnostic, ExitCode
 
@@ -102,10 +102,9 @@ def check(
                 output.add_history(check_history(Path(name), options))
                 continue
             folder = find_runs([] if name == NEWEST_RUN else [name], results)[0]
-            if search := read_search(folder):
-                exploration = _check_exploration(folder, search, overrides or [], write=write)
-                print_exploration(exploration, folder, as_json=as_json, show_all=show_all)
-                output.add_exit_code(ExitCode(exploration.exit_code))
+            if result := _check_search(folder, overrides or [], write=write):
+                print_search_result(result, as_json=as_json, show_all=show_all)
+                output.add_exit_code(ExitCode(result.exit_code))
             else:
                 output.add_run(_check_run(folder, overrides or [], write=write))
         except BadInput as error:
@@ -188,15 +187,13 @@ def _check_run(folder: Path, overrides: list[str], *, write: bool) -> StoredRun:
     return replace(run, verdict=verdict, metrics=metrics)
 
 
-def _check_exploration(folder: Path, search: Search, overrides: list[str], *, write: bool) -> ApplicationExploration:
-    """Judge the trials of an exploration again, and with `write` save the result."""
-    from chaosctl.applications.search import check_exploration, save_exploration  # noqa: PLC0415 - slow to import.
-    from chaosctl.search.recorded import current_expectations  # noqa: PLC0415 - slow to import.
+def _check_search(folder: Path, overrides: list[str], *, write: bool) -> SearchResult | None:
+    """Judge the search in a run folder again, or return None for an ordinary run."""
+    if not (folder / SEARCH_FILE).exists():
+        return None
+    from chaosctl.cli import applications  # noqa: PLC0415 - an ordinary run does not need it.
 
-    exploration = check_exploration(folder, search, current_expectations(folder, search, overrides))
-    if write:
-        save_exploration(exploration)
-    return exploration
+    return applications.check_again(folder, overrides, write=write)
 
 
 def _print_run(run: StoredRun, *, as_json: bool) -> None:

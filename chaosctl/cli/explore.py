@@ -10,24 +10,15 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE
 from chaosctl.analysis.history.files.origin import Origin, write_origin
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
-from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.applications.records.exploration import ApplicationExploration
-from chaosctl.applications.search import explore_application, noting_signals
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
 from chaosctl.cli.output import (
-    file_for_github,
-    github_repository,
-    in_github,
     print_document,
-    report_to_github,
     save_search,
     write_page,
 )
 from chaosctl.cli.progress import searching
-from chaosctl.cli.report import print_exploration
 from chaosctl.cli.run import recorded_command
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
@@ -98,12 +89,13 @@ def explore(
     if loaded_experiment.is_application:
         if pairs:
             raise BadInput("--pairs needs a simulation. An application gets one fault at a time.")
-        with recorded_command(results, experiment) as command, searching() as line:
-            exploration = explore_application(file, overrides, loaded_experiment, options, results, line)
+        from chaosctl.cli import applications  # noqa: PLC0415 - a pattern does not need it.
+
+        with recorded_command(results, experiment) as command:
+            exploration = applications.explore(file, overrides, loaded_experiment, options, results)
             command.add(Path(exploration.folder))
             write_origin(Path(exploration.folder), origin)
-        with noting_signals():  # A further Ctrl-C must not cut the report short.
-            _show_findings(exploration, file, as_json=as_json, as_html=as_html, show_all=show_all)
+        applications.show_findings(exploration, file, as_json=as_json, as_html=as_html, show_all=show_all)
         raise typer.Exit(exploration.exit_code)
 
     if thorough or only:
@@ -125,25 +117,6 @@ def _scenario_overrides(command: list[str] | None, file: Path) -> list[str]:
         return []
     folder = os.path.relpath(Path.cwd(), file.parent.resolve())
     return [f"workload.scenario={toml_text(command)}", f"workload.folder={toml_text(folder)}"]
-
-
-def _show_findings(
-    exploration: ApplicationExploration, file: Path, *, as_json: bool, as_html: bool, show_all: bool
-) -> None:
-    """Show the exploration of the application in `file`."""
-    folder = Path(exploration.folder)
-    print_exploration(exploration, folder, as_json=as_json, show_all=show_all)
-    if in_github():
-        from chaosctl.applications.reports import ci as findings  # noqa: PLC0415 - slow to import.
-
-        report_to_github(
-            findings.annotations(exploration, file_for_github(file), github_repository()),
-            findings.markdown(exploration, folder),
-        )
-    if as_html:
-        from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
-
-        write_page(folder / HTML_REPORT_FILE, page.render(read_run(folder)))
 
 
 def _show_schedules(document: ExploreDocument, origin: Origin, results: Path, *, as_json: bool, as_html: bool) -> None:

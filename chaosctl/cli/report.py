@@ -24,10 +24,10 @@ from chaosctl.analysis.history.files.origin import distinct_name, newest_of_each
 from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command, runs_of
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun, is_unexpected, read_run
-from chaosctl.applications.records.exploration import ApplicationExploration, read_exploration
 from chaosctl.cli.options import RecordedResults, parse_seconds
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.cli.progress import showing_progress
+from chaosctl.reports.search_result import SearchResult, read_search_result
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable, shell_argument
@@ -136,8 +136,8 @@ def print_run(
     """Print one run, or with `quiet` only its verdict. Raises BadInput if the folder contains no run."""
     run = read_run(folder)
     # `chaosctl explore` leaves its findings in the folder of an application's run. They replace the usual report.
-    if (exploration := read_exploration(folder)) is not None:
-        print_exploration(exploration, folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+    if (result := read_search_result(folder)) is not None:
+        print_search_result(result, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
     elif as_json:
         from chaosctl.reports.ci import document  # noqa: PLC0415 - slow to import.
 
@@ -150,24 +150,15 @@ def print_run(
         _print_text(run, quiet=quiet, show_all=show_all)
 
 
-def print_exploration(
-    exploration: ApplicationExploration,
-    folder: Path,
-    *,
-    as_json: bool = False,
-    as_markdown: bool = False,
-    show_all: bool = False,
+def print_search_result(
+    result: SearchResult, *, as_json: bool = False, as_markdown: bool = False, show_all: bool = False
 ) -> None:
-    """Print what `explore` has found in an application, whose first run is in `folder`."""
-    from chaosctl.applications.reports import ci as findings  # noqa: PLC0415 - slow to import.
-    from chaosctl.applications.reports import findings_text  # noqa: PLC0415 - slow to import.
-
     if as_json:
-        print_json(msgspec.to_builtins(exploration))
+        print_json(result.as_json())
     elif as_markdown:
-        typer.echo(findings.markdown(exploration, folder))
+        typer.echo(result.markdown())
     else:
-        typer.echo(findings_text.render(exploration, folder, stdout_symbols(), terminal_width(), show_all=show_all))
+        typer.echo(result.text(stdout_symbols(), terminal_width(), show_all=show_all))
 
 
 def print_comparison(comparison: BaselineComparison, *, as_json: bool = False, quiet: bool = False) -> None:

@@ -40,7 +40,7 @@ MAX_BURST_NS = 10 * NS_PER_S
 """A burst ends after this time even if it has resets left: a program whose pool is empty sends no more messages."""
 
 RACE_DELAY_S = 0.001
-"""In a *race*, a message is held while a second request overtakes it. `applications/execution/` decides for how long. This delay
+"""In a *race*, a message is held while a second request overtakes it. The driver decides for how long. This delay
 only separates the held message from those before it."""
 
 _LinkFilter = Callable[[str, str], bool]

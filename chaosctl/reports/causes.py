@@ -20,8 +20,8 @@ from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocumen
 from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.applications.records.trials import TrialEnded
 from chaosctl.experiment.model import POWER_CUT
 from chaosctl.experiment.promises import PROMISES, promises_for, why_it_forgets
 from chaosctl.reports.formatting import format_rounded
@@ -178,7 +178,7 @@ def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
             # A promise removes the default crashes, but not the one that a regression test aims.
             advice = (
                 ""
-                if events_of(run.recording, TrialEnded)
+                if has_ended_trial(run.recording)
                 else ' To accept that, write promise = "no-durability" in [expect].'
             )
             yield why + advice

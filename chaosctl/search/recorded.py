@@ -11,19 +11,13 @@ someone else. There are two kinds of such files:
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
-from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
-from chaosctl.applications.records.exploration import Search
+from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.model import ExpectTable, Experiment
-from chaosctl.experiment.toml.compose_file import read_experiment_file
-from chaosctl.experiment.toml.diagnostics import Diagnostics
-from chaosctl.experiment.toml.parsing import decode, parse
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.experiment.toml.short_form import written_path
-from chaosctl.experiment.values import toml_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.recording.trust import untrusted_files
 from chaosctl.support.errors import BadInput
@@ -52,18 +46,6 @@ def recorded_experiment(run: StoredRun, changes: Sequence[str] = ()) -> Experime
         placeholder_kind=PLACEHOLDER_KIND,
     )
     return load_file(run.folder / EXPERIMENT_FILE, restricted_catalogue, overrides)
-
-
-def current_expectations(folder: Path, search: Search, changes: Sequence[str]) -> ExpectTable:
-    """Return `[expect]` for an exploration, with the `ignore` and `accept` of its file if that is still there."""
-    file = folder / search.file
-    current = []
-    if file.suffix == ".toml" and file.is_file():  # It is only parsed, so it runs no code.
-        text = decode(read_experiment_file(file), str(file))
-        expect = parse(text, Diagnostics(str(file), text)).get("expect", {})
-        defaults: dict[str, object] = {"ignore": [], "accept": {}} if isinstance(expect, dict) else {}
-        current = [f"expect.{key}={toml_text(expect.get(key, default))}" for key, default in defaults.items()]
-    return recorded_experiment(read_run(folder), [*current, *search.expect_overrides, *changes]).expect
 
 
 def _activate_if_trusted(run: StoredRun, code: UserCode) -> None:

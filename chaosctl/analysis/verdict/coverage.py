@@ -36,6 +36,7 @@ from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NO_REPLY_ERRORS, NOT_SENT, FaultRow
+from chaosctl.analysis.history.trials import has_warmed_up
 from chaosctl.analysis.verdict.advice import (
     advice_for_more_operations,
     advice_on_failures,
@@ -46,7 +47,6 @@ from chaosctl.analysis.verdict.advice import (
 from chaosctl.analysis.verdict.machine import describe_busy_machine
 from chaosctl.analysis.verdict.overload import OVERLOADED, why_still_overloaded
 from chaosctl.analysis.verdict.steady_state import why_not_steady
-from chaosctl.applications.records.trials import WarmedUp
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
@@ -239,7 +239,7 @@ def _why_no_request_met_a_fault(recording: Recording) -> Iterator[str]:
 
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
-    if events_of(recording, WarmedUp, ScenarioLearned):
+    if has_warmed_up(recording) or events_of(recording, ScenarioLearned):
         return  # The scenario has passed without a fault, so it expects its refusals.
     calls = calls_of(recording)
     sent = {call.invoked.f for call in calls}

@@ -18,16 +18,16 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time
 from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.events import events_of, was_emitted
+from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.leadership import leader_sets_between
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import ORDINARY_REFUSALS, FaultRow
 from chaosctl.analysis.history.transactions import without_lock_conflicts
+from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.metrics.degradation import MIN_STREAKS
 from chaosctl.analysis.verdict.advice import advice_on_failures, capacity_advice, error_text, load_key
 from chaosctl.analysis.verdict.overload import describe_overloads, why_service_was_overloaded
-from chaosctl.applications.records.trials import TrialEnded
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 STEADY_WINDOW_NS = 500 * NS_PER_MS
@@ -59,7 +59,7 @@ def why_not_steady(recording: Recording) -> list[str]:
     applied_faults = [row for row in recording.faults if row.phase == "applied"]
     if not applied_faults:
         return []
-    if events_of(recording, TrialEnded):
+    if has_ended_trial(recording):
         # A trial sends a single request with one fault, so there is no load to measure. The runner starts trials only
         # after a request without a fault has succeeded.
         return []

@@ -11,12 +11,11 @@ from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.analysis.history.files.folder import read_json, safe_join, validate_json
+from chaosctl.analysis.history.files.folder import SEARCH_FILE, read_json, safe_join, validate_json
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.request_flow import RequestFlow, trial_flow
 from chaosctl.applications.records.trials import StackTrace
 
-SEARCH_FILE = "search.json"
 EXPLORATION_FILE = "explore.json"
 
 

@@ -21,6 +21,7 @@ import msgspec
 from chaosctl.analysis.history.files.folder import (
     EXPERIMENT_FILE,
     LATEST_LINK,
+    SEARCH_FILE,
     read_json,
     safe_join,
     validate_json,
@@ -30,7 +31,7 @@ from chaosctl.analysis.history.files.run_lookup import runs_of
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.oracle.exploration import counted_trials
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
-from chaosctl.applications.records.exploration import SEARCH_FILE, Search, SearchRun, read_search
+from chaosctl.applications.records.exploration import Search, SearchRun, read_search
 from chaosctl.applications.records.trials import KnownRequest, WarmUp
 from chaosctl.applications.search.sharing import files_in
 from chaosctl.experiment.model import Experiment

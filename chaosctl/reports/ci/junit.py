@@ -18,10 +18,9 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.applications.records.exploration import read_exploration
-from chaosctl.applications.reports import ci as findings
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import explain_checks
+from chaosctl.reports.search_result import read_search_result
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import ResultLine
@@ -38,8 +37,8 @@ def render(run: StoredRun) -> str:
     suites = Element("testsuites", name="chaosctl")
     # GitLab keeps only one of several test cases with the same names, which may be the one that passed.
     suite = SubElement(suites, "testsuite", name=distinct_name(story_of(run).name, run.folder))
-    if (exploration := read_exploration(run.folder)) is not None:
-        suite.extend(findings.test_cases(exploration))
+    if (result := read_search_result(run.folder)) is not None:
+        suite.extend(result.test_cases())
     else:
         _add_verdict_case(suite, run)
         evidence_lines = {explanation.name: list(explanation.lines()) for explanation in explain_checks(run)}

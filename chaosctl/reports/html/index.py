@@ -38,19 +38,18 @@ from chaosctl.analysis.history.files.search_documents import (
     SweepDocument,
 )
 from chaosctl.analysis.history.files.stored_run import is_unexpected, read_run
-from chaosctl.applications.records.exploration import EXPLORATION_FILE, read_exploration
 from chaosctl.reports.html import page, trends
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.explore_page import explore_page
 from chaosctl.reports.html.search_page import RunLink, write_run_page
 from chaosctl.reports.html.sweep_page import sweep_page
+from chaosctl.reports.search_result import read_search_result, search_result_file
 from chaosctl.reports.searches import (
     Headline,
     baseline_text,
     compare_answer,
     compare_text,
     explore_text,
-    findings_text,
     sweep_text,
 )
 from chaosctl.reports.story import story_of
@@ -128,13 +127,13 @@ def _sources(results: Path) -> Iterator[tuple[Callable[[Path], Entry], Path]]:
             continue
         with suppress(OSError):  # We may not even look inside, so it is not ours.
             runs = runs_of(experiment)
-            explorations = [run for run in runs if (run / EXPLORATION_FILE).exists()]
-            plain = [run for run in runs if run not in explorations]
+            searches = [run for run in runs if search_result_file(run)]
+            plain = [run for run in runs if run not in searches]
             current = {*newest_of_each_origin(plain), *filter(is_unexpected, set(plain).intersection(last_runs))}
             for position, run in enumerate(plain):
                 if run in current:
                     yield partial(_run_entry, earlier=plain[:position]), run
-            yield from ((_findings_entry, run) for run in newest_of_each_origin(explorations))
+            yield from ((_search_result_entry, run) for run in newest_of_each_origin(searches))
             yield from ((_sweep_entry, file) for file in sorted(experiment.glob("sweep*/sweep.json")))
             yield from ((_explore_entry, file) for file in sorted(experiment.glob("explore*/explore.json")))
             yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
@@ -191,13 +190,14 @@ def _with_baseline(entry: Entry, baseline: BaselineComparison | None) -> Entry:
     return replace(entry, headline=headline, tone=tone, reason=baseline_text.reason(baseline))
 
 
-def _findings_entry(folder: Path) -> Entry:
-    exploration = read_exploration(folder)
-    assert exploration is not None, "`_sources` has seen its file"
-    file = _current_page(folder / HTML_REPORT_FILE, [folder / EXPLORATION_FILE], lambda: page.render(read_run(folder)))
-    headline = findings_text.headline(exploration, UNICODE)
-    tone = page.tone_of(headline.verdict, exploration.exit_code)
-    return Entry(headline, tone, printable(exploration.why), f"explore; {trends.start_text(folder)}", file)
+def _search_result_entry(folder: Path) -> Entry:
+    source, result = search_result_file(folder), read_search_result(folder)
+    assert source is not None, "`_sources` has seen it"
+    assert result is not None, "`_sources` has seen its file"
+    file = _current_page(folder / HTML_REPORT_FILE, [source], lambda: page.render(read_run(folder)))
+    headline = result.headline()
+    tone = page.tone_of(headline.verdict, result.exit_code)
+    return Entry(headline, tone, printable(result.why), f"{result.command}; {trends.start_text(folder)}", file)
 
 
 # Searches. Each has left the document that its `--json` prints.

@@ -1,8 +1,7 @@
 """The HTML page of a run folder.
 
 For an ordinary run, templates/run.html.j2 shows the verdict, key metrics, a sequence diagram beside the timeline,
-charts over time, the evidence, and all metrics. If `chaosctl explore` made the run, templates/findings.html.j2
-shows a diagram for each bug that it found.
+charts over time, the evidence, and all metrics. A search that has made the run brings its own page.
 
 This module collects their values. `render_template` copies the CSS and JavaScript into a page, so that it is one file.
 """
@@ -20,15 +19,14 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
-from chaosctl.applications.records.exploration import ApplicationExploration, read_exploration
-from chaosctl.applications.reports import findings_text
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import LEFT_OUT, fact_rows, facts_of
 from chaosctl.reports.highlights import Highlight, metric_highlight, side_highlights
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
-from chaosctl.reports.html.sequence import figure_of_request, figure_of_run
+from chaosctl.reports.html.sequence import figure_of_run
+from chaosctl.reports.search_result import read_search_result
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.story import Story, story_of
 from chaosctl.reports.symbols import UNICODE
@@ -42,13 +40,18 @@ MAX_TIMELINE_LINES = 100
 
 def render(run: StoredRun) -> str:
     """Return the self-contained HTML page of a run. If `explore` made the run, the page has its findings."""
-    exploration = read_exploration(run.folder)
-    return _run_page(run) if exploration is None else _findings_page(exploration, run.folder)
+    result = read_search_result(run.folder)
+    return _run_page(run) if result is None else result.html()
 
 
 def render_template(template: str, **values: Any) -> str:
     """Render a template. All values are escaped, unless they are `Markup`."""
     return _environment().get_template(template).render(**values)
+
+
+def render_template_file(file: Path, **values: Any) -> str:
+    """Like `render_template`, for a template in another folder. It may extend and import those here."""
+    return _environment().from_string(file.read_text(encoding="utf-8")).render(**values)
 
 
 def tone_of(verdict: str, exit_code: int) -> str:
@@ -124,21 +127,6 @@ def _highlights(run: StoredRun, story: Story) -> list[Highlight]:
 def _without_repetition(tile: Highlight) -> Highlight:
     """Drop the clauses of a tile's note that its scope already has."""
     return tile._replace(note="; ".join(part for part in tile.note.split("; ") if part not in tile.scope.split(", ")))
-
-
-def _findings_page(exploration: ApplicationExploration, folder: Path) -> str:
-    headline = findings_text.headline(exploration, UNICODE)
-    return render_template(
-        "findings.html.j2",
-        title=f"exploration: {headline}",
-        headline=headline,
-        tone=tone_of(exploration.verdict, exploration.exit_code),
-        exploration=exploration,
-        diagrams=[figure_of_request(finding.flow_in(folder)) for finding in exploration.findings],
-        text=findings_text,
-        symbols=UNICODE,
-        folder=str(folder),
-    )
 
 
 @cache

@@ -1,0 +1,54 @@
+"""What `explore` and `check` do for an application. They import this module only when they meet one."""
+
+from pathlib import Path
+
+from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE
+from chaosctl.applications.records.expectations import current_expectations
+from chaosctl.applications.records.exploration import ApplicationExploration, read_search
+from chaosctl.applications.reports import ci
+from chaosctl.applications.reports.result import ExplorationResult
+from chaosctl.applications.search import check_exploration, explore_application, noting_signals, save_exploration
+from chaosctl.cli.output import (
+    file_for_github,
+    github_repository,
+    in_github,
+    report_to_github,
+    write_page,
+)
+from chaosctl.cli.progress import searching
+from chaosctl.cli.report import print_search_result
+from chaosctl.experiment.model import Experiment
+from chaosctl.search.explore import ExploreOptions
+
+
+def explore(
+    file: Path, overrides: list[str], experiment: Experiment, options: ExploreOptions, results: Path
+) -> ApplicationExploration:
+    """Explore an application, while stderr shows the progress."""
+    with searching() as line:
+        return explore_application(file, overrides, experiment, options, results, line)
+
+
+def show_findings(
+    exploration: ApplicationExploration, file: Path, *, as_json: bool, as_html: bool, show_all: bool
+) -> None:
+    """Show the exploration of the application in `file`."""
+    folder = Path(exploration.folder)
+    result = ExplorationResult(exploration, folder)
+    with noting_signals():  # A further Ctrl-C must not cut the report short.
+        print_search_result(result, as_json=as_json, show_all=show_all)
+        if in_github():
+            report_to_github(ci.annotations(exploration, file_for_github(file), github_repository()), result.markdown())
+        if as_html:
+            write_page(folder / HTML_REPORT_FILE, result.html())
+
+
+def check_again(folder: Path, overrides: list[str], *, write: bool) -> ExplorationResult | None:
+    """Judge the trials of an exploration again, and with `write` save the result. An ordinary run gives None."""
+    search = read_search(folder)
+    if search is None:
+        return None
+    exploration = check_exploration(folder, search, current_expectations(folder, search, overrides))
+    if write:
+        save_exploration(exploration)
+    return ExplorationResult(exploration, folder)
