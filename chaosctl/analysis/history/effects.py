@@ -81,8 +81,6 @@ class FinalReading(msgspec.Struct, frozen=True):
     since_ns: int
     """When the wait began."""
     until_ns: int
-    judged_ids: list[str] = []
-    """The IDs that the last reading must leave alone, because a trial has already judged them."""
     overtime_ns: int = 0
     """The part of the wait that only made up for time lost on a busy machine."""
 
@@ -173,13 +171,6 @@ def final_reading(recording: Recording) -> FinalReading | None:
 
 @cached_per_recording
 def final_traces(recording: Recording) -> list[Trace]:
-    """Return the traces of the last reading that no trial has judged."""
-    final = final_reading(recording)
-    judged_ids = set(final.judged_ids if final else ())
-    return [trace for trace in all_final_traces(recording) if trace.id not in judged_ids]
-
-
-def all_final_traces(recording: Recording) -> list[Trace]:
     """Return the traces of the last reading; none if it is missing or failed."""
     final = final_reading(recording)
     if final is None or final.reading.error:

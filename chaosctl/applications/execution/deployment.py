@@ -29,9 +29,8 @@ class TrialDeployment(OwnRequestsDeployment):
         self.traffic.observers += [client.saw_message, watcher.saw_message]
         return Trials(self.application, watcher, client, schedule, self.recovery, queue)
 
-    def last_work_timeout_ns(self) -> int:
-        """Return 0 unless the file counts pending work. Without that count, a longer wait would tell nothing."""
-        return super().last_work_timeout_ns() if self.parts.experiment.expect.pending else 0
+    async def read_finally(self) -> None:
+        """Do nothing: each trial has read its own changes."""
 
     async def wait_for_writes(self) -> None:
         self.report_unused_servers()

@@ -35,7 +35,7 @@ from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.execution.probes import Probes, needs_probes
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.execution.stacks import StackWatcher
-from chaosctl.applications.execution.warm_up import MAX_OUTCOME_ATTEMPTS, Lessons, WarmUpRun
+from chaosctl.applications.execution.warm_up import Lessons, WarmUpRun
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.symptoms import Symptom
 from chaosctl.applications.records.trials import (
@@ -157,9 +157,7 @@ class Trials:
         once = fault.model_copy(update={"count": None})
         for _ in range(fault.count or 1):
             # The trigger may be a message that only some outcomes cause, such as a refund.
-            for _ in range(
-                MAX_OUTCOME_ATTEMPTS if self._judge.warm_up.request(fault.request or "").has_outcomes else 2
-            ):
+            for _ in range(2):
                 trial = await self._try(once, known_causes)
                 # A request that overtakes another may take another path, and would do so again.
                 if not trial.missed or trial.is_serialized or trial.outage or trial.race == "together":
@@ -189,7 +187,6 @@ class Trials:
                     await injection.run(fault, None)
                     await self.client.clock.sleep(round(LOG_DELAY_S * NS_PER_S))
                 await injection.read()
-        self.application.judged_ids.update(trace.id for trace in trial.traces)
         self.application.journal.event(ResetTried, trial=trial)
         await self._sampler.branches.clean_up(trial)
         await self._probe(trial, {STUCK})
@@ -296,7 +293,7 @@ class Trials:
             return [([earlier, later], race), ([later, earlier], race)]
         request = self._judge.warm_up.request(steps[0].name)
         # An idempotent request must end like once, but only two in a row show which answers a race may get.
-        is_like_once = (request.has_outcomes and race != "two-users") or (request.is_idempotent and not race)
+        is_like_once = request.is_idempotent and not race
         return [] if is_like_once else [([steps[0], steps[0]], race or "twice")]
 
     async def _inject(self, fault: FaultTable, trial: Trial, copies: WaitingCopies, known_causes: set[str]) -> None:
@@ -310,12 +307,6 @@ class Trials:
             symptom = await self._wait_for_work(fault, injection, known_causes)
         is_wrong = symptom is not None and not symptom.is_question
 
-        is_sent_once = (
-            len(trial.answers) == len(trial.requests) and trial.race != "twice" and not fault.extra_requests()
-        )
-        # The last reading must not judge them again.
-        if is_wrong or not (is_sent_once or copies.steps[0].is_idempotent):
-            self.application.judged_ids.update(trace.id for trace in trial.traces)
         if not (is_wrong or trial.missed) and self._may_go_on(trial, copies.steps) and not fault.extra_requests():
             self._held_ns = clock.now_ns() - since_ns
             output = await copies.finish(injection.replies)

@@ -12,14 +12,12 @@ from urllib.parse import parse_qsl, urlsplit
 
 import trio
 
-from chaosctl.analysis.history.effects import Trace
 from chaosctl.applications.execution.branches import Branches
 from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, Step
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
 from chaosctl.applications.oracle.judge import Judge
-from chaosctl.applications.oracle.undone import effects_in
 from chaosctl.applications.records.trials import Answer, Change, Sample, Sampled, WarmUp
 from chaosctl.applications.reference.rows import Redactor
 from chaosctl.experiment.model import Race
@@ -47,8 +45,6 @@ class Observation(NamedTuple):
     changes: list[Change]
     first_changes: list[Change]
     messages: list[LabelledMessage]
-    outcome: str | None
-    """The entry of `[expect.outcomes]` that it had."""
     has_stages: bool = False
 
 
@@ -190,7 +186,6 @@ class Sampler:
         """Send requests one after the other, to one replica after the other, and wait for the work of each."""
         await self.client.wait_for_quiet()
         await self.watcher.begin({request.key for request in requests})
-        known_ids = {trace.id for trace in self.application.traces}
         since_ns = self._clock.now_ns()
         replies, changes = [], []
         for replica, (step, request) in enumerate(zip(steps, requests, strict=True)):
@@ -199,16 +194,11 @@ class Sampler:
             if answers_at_once:
                 request.respond(replies[0].response)
             await self._wait_for_messages(step, steps, sent_ns)
-            changes.append(await self._changes_after_declared_work(known_ids))
+            changes.append(await self._changes_after_declared_work(since_ns))
 
-        traces = self.new_traces(known_ids)
-        if requests[-1] is requests[0] and len(requests) > 1:  # Its effects may rightly have happened twice.
-            self.application.judged_ids.update(trace.id for trace in traces)
         first_changes = changes[0] if steps[0] is not steps[-1] else []
         messages = self.client.messages_since(since_ns)
-        effects, outcomes = set(effects_in(changes[-1])), self.application.experiment.expect.outcomes
-        outcome = next((name for name, parts in outcomes.items() if set(parts) == effects), None)
-        return Observation(replies, changes[-1], first_changes, messages, traces[0].outcome if traces else outcome)
+        return Observation(replies, changes[-1], first_changes, messages)
 
     async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int) -> None:
         """Wait until one of the steps of a sample causes no more messages."""
@@ -222,23 +212,22 @@ class Sampler:
         if (has_committed or not step.is_safe) and any(each.is_async or not each.quiet_ns for each in steps):
             await client.wait_for_quiet(max(self.work_pause_ns, step.quiet_ns))
 
-    async def _changes_after_declared_work(self, known_ids: set[str]) -> list[Change]:
-        """Wait until new IDs have their effects, and the queries of `[expect.pending]` count nothing new."""
+    async def _changes_after_declared_work(self, since_ns: int) -> list[Change]:
+        """Return the changes once the declared effects have come, and `[expect.pending]` counts nothing new.
+
+        A worker may be silent for longer than we wait for messages, and a run without its work is no reference.
+        """
         changes: list[Change] = []
 
         async def look() -> Unfinished | None:
             nonlocal changes
             is_pending = self.application.experiment.expect.pending and await self.backlog.read()
             changes = await self.watcher.read()
-            is_done = not is_pending and not any(trace.is_incomplete for trace in self.new_traces(known_ids))
+            is_done = not is_pending and not self.application.awaits_effects(since_ns)
             return None if is_done and not self.watcher.error else Unfinished(self.application.timeout_ns)
 
         await wait_for_work(self._clock, look)
         return changes
-
-    def new_traces(self, known_ids: set[str]) -> list[Trace]:
-        """Return the traces of the other IDs, as of the last reading of the effects."""
-        return [trace for trace in self.application.traces if trace.id not in known_ids]
 
     def answer_of(self, reply: Reply) -> Answer:
         """Return what may be recorded of a reply."""

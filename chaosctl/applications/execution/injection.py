@@ -13,7 +13,7 @@ from chaosctl.applications.execution.failover import Failover
 from chaosctl.applications.execution.harness import Sampler, WaitingCopies
 from chaosctl.applications.execution.holds import Hold
 from chaosctl.applications.oracle.symptoms import Symptom
-from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, TracedId, Trial
+from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, Trial
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
@@ -48,12 +48,10 @@ class Injection:
 
     async def run(self, fault: FaultTable, failover: Failover | None) -> None:
         """Send the requests, and return when the fault is over."""
-        application, trial = self._sampler.application, self.trial
+        trial = self.trial
         await self._client.wait_for_quiet()
         await self._sampler.watcher.begin({request.key for request in self._requests})
         await self._sampler.branches.begin()
-        self.known_ids = {trace.id for trace in application.traces}
-        self._complete_ids = {trace.id for trace in application.traces if trace.outcome is not None}
         self.since_ns = self._clock.now_ns()
         trial.sample_count = len(self._sampler.judge.samples)
         trial.key = self._requests[0].key
@@ -77,17 +75,6 @@ class Injection:
         trial.changes = sampler.redactor.redact(await sampler.watcher.read())
         trial.unread = sampler.watcher.error or sampler.branches.error
         trial.answers += map(sampler.answer_of, self.replies[len(trial.answers) :])
-        damaged = [each for each in sampler.application.traces if each.is_incomplete and each.id in self._complete_ids]
-        trial.traces = [
-            TracedId(
-                operation=trace.operation,
-                id=trace.id,
-                counts=trace.counts,
-                is_acknowledged=trace.is_acknowledged,
-                is_earlier=trace.id in self._complete_ids,
-            )
-            for trace in sampler.new_traces(self.known_ids) + damaged
-        ]
         activity = self._client.activity_since(self.since_ns)
         trial.messages = [message.id for message in activity[:MAX_TRIAL_MESSAGES]]
         trial.has_deadlock = any(message.is_deadlock for message in activity)
@@ -117,8 +104,7 @@ class Injection:
             await self._clock.sleep(step.quiet_ns)
 
         is_broken_by_fault = self._has_begun and sampler.judge.has_failed(step.name, sampler.answer_of(self.replies[0]))
-        can_be_judged = step.is_idempotent or not sampler.judge.warm_up.request(step.name).has_outcomes
-        self.may_retry = is_broken_by_fault and can_be_judged and not burst_size and not self.trial.hung_s
+        self.may_retry = is_broken_by_fault and not burst_size and not self.trial.hung_s
         if self.may_retry:
             await self._client.wait_for_quiet()
             is_undecided = bool(await sampler.branches.read())

@@ -106,7 +106,7 @@ class LateWork:
 
     def _state(self) -> object:
         changes = self._sampler.judge.scope(self._trial.requests).own(self._trial.changes)
-        return [change for change in changes if not change.expires], self._trial.traces
+        return [change for change in changes if not change.expires]
 
     def _patience_ns(self, timeout_ns: int) -> int:
         """Return what is long enough, by the table above."""

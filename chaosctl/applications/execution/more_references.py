@@ -123,7 +123,7 @@ class Resampler:
             reply = await client.send(copies.requests[0], nodes.index(others[0]))
             await client.wait_for_messages(since_ns, step.work, sampler.application.timeout_ns)
             await client.wait_for_quiet(step.quiet_ns)
-            observation = Observation([reply], await sampler.watcher.read(), [], client.activity_since(since_ns), None)
+            observation = Observation([reply], await sampler.watcher.read(), [], client.activity_since(since_ns))
             await client.restart([first])
         sample = sampler.sample_of([step], None, observation)
         if client.missing_since(since_ns, step.work):

@@ -11,9 +11,10 @@ if TYPE_CHECKING:
 class TrialSubject(ServicesSubject):
     """Services that get one request at a time, whose changes the oracle judges."""
 
-    request_checks = ("changes",)
-
     def choose_deployment(self) -> "type[ServiceDeployment]":
         from chaosctl.applications.execution.deployment import TrialDeployment  # noqa: PLC0415 - needs Unix.
 
         return TrialDeployment
+
+    def request_checks(self) -> list[str]:
+        return ["changes"]

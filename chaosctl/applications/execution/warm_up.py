@@ -27,22 +27,18 @@ from chaosctl.applications.execution.playback import Diverged, Scenario, Step
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, learn
 from chaosctl.applications.execution.unread_stores import UnreadStores
 from chaosctl.applications.execution.usual_messages import unreachable_writes, usual_messages
-from chaosctl.applications.oracle.undone import effects_in
-from chaosctl.applications.records.trials import KnownEffect, KnownLock, KnownRequest, KnownService, UsualMessage
+from chaosctl.applications.records.trials import KnownEffect, KnownLock, KnownRequest, KnownService
 from chaosctl.applications.reference.behavior import is_among
 from chaosctl.experiment.model import EffectQuery
 from chaosctl.experiment.promises import why_it_forgets
 from chaosctl.faults.network.labelled import LabelledMessage, common_label
 from chaosctl.services.requests.scenario import Request
 from chaosctl.services.traffic.labels import mask_name
-from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 
 MAX_TICK_WATCH_NS = 10 * NS_PER_S
 """A slower timer hardly falls into every sample of a step."""
 
-MAX_OUTCOME_ATTEMPTS = 30
-"""If one request in five has a certain outcome, this many requests find it with a probability of 99.9 %."""
 
 NEIGHBOURS = 2
 """A request may race with this many of those after it."""
@@ -121,7 +117,6 @@ class WarmUpRun:
         for scenario in sampler.scenarios:
             await self._find_neighbours(scenario)
         self._describe_application()
-        self._require_outcomes()
         await unread_stores.record(self._observations)
         self._lessons.idle = self._background.for_other_instances()
         return self._lessons
@@ -315,46 +310,30 @@ class WarmUpRun:
     # What the plan and the judge need to know.
 
     async def _describe_request(self, step: Step) -> KnownRequest:
-        """Return a step with its usual messages, for each way in which it can end.
-
-        For example, an order may end as paid or as refunded. Only the second has the messages of the refund. If we
-        mixed the two, those messages would not be in every sample, and would get no faults.
-        """
-        outcomes = self._possible_outcomes(step)
-        if not any(each.has_stages for each in self._observations[step]):
+        """Return a step with its usual messages, and note what trials of it will not be able to test."""
+        observations = self._observations[step]
+        if not any(each.has_stages for each in observations):
             self._warm_up.notes.append(f"Whether {step.name} can be undone: it could not be read at each commit.")
         if step.outage_status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             self._warm_up.notes.append(f"A success of {step.name}, which gets {step.status} without any fault.")
-        messages: dict[str, UsualMessage] = {}
-        for group in await self._samples_by_outcome(step, outcomes):
-            usual = usual_messages([_relevant_messages(step, each) for each in group], self._client)
-            messages = {str(message): message for message in usual} | messages
-            late = usual_messages([each.messages for each in group], self._client)
-            self._warm_up.gaps += [
+        all_messages = [each.messages for each in observations]
+        for kind in unreachable_writes(all_messages, usual_messages(all_messages, self._client), self._client):
+            self._warm_up.gaps.append(
                 f"No fault can aim at a write of {step.name}, because its label is never the same: {kind}."
-                for kind in unreachable_writes([each.messages for each in group], late, self._client)
-            ]
+            )
+        usual = usual_messages([_relevant_messages(step, each) for each in observations], self._client)
+        messages = {str(message): message for message in usual}
         resized = [table for table, count in self._rows_of_first_run.items() if count]
         return KnownRequest(
             name=step.name,
             status=step.status,
+            is_operation=bool(step.scenario.operation),
             is_safe=step.is_safe,
             is_idempotent=step.is_idempotent,
             is_async=step.is_async,
-            outcome="" if step.scenario.operation else self._observations[step][0].outcome or "",
-            has_outcomes=bool(outcomes),
             messages=list(messages.values()),
             first_tables=sorted(table for table in resized if is_among(table, step.first_writes)),
         )
-
-    def _possible_outcomes(self, step: Step) -> list[str]:
-        """Return the outcomes of a step if it has several without a fault. A scenario mostly insists on one."""
-        if contract := self._sampler.application.contracts.get(step.scenario.operation or ""):
-            outcomes = list(contract.outcomes)
-        else:
-            seen = {each.outcome for each in self._observations[step]}
-            outcomes = [] if None in seen else sorted(filter(None, seen))
-        return outcomes if len(outcomes) > 1 else []
 
     async def _find_lock(self, step: Step) -> None:
         request = self._warm_up.request(step.name)
@@ -365,22 +344,6 @@ class WarmUpRun:
             request.lock = self._lessons.locks[step.name]
         except Diverged as error:
             self._warm_up.notes.append(f"Whether {step.name} takes a lock that expires: {error}.")
-
-    async def _samples_by_outcome(self, step: Step, outcomes: list[str]) -> list[list[Observation]]:
-        """Take samples until each outcome has enough. Return those of each that has, or else all as one group."""
-        observations = self._observations[step]
-        counts = Counter(each.outcome for each in observations)
-        while any(counts[name] < SAMPLE_COUNT for name in outcomes) and len(observations) < MAX_OUTCOME_ATTEMPTS:
-            observations.append(await self._sampler.take([step], None))
-            counts[observations[-1].outcome] += 1
-        self._warm_up.notes += [
-            f'The outcome "{name}" of {step.name}, which {counts[name]} of {len(observations)} requests had without a '
-            "fault. To test its messages, let an operation cause it."
-            for name in outcomes
-            if counts[name] < SAMPLE_COUNT
-        ]
-        groups = [[each for each in observations if each.outcome == name] for name in outcomes]
-        return [group for group in groups if len(group) >= SAMPLE_COUNT] or [observations]
 
     async def _find_neighbours(self, scenario: Scenario) -> None:
         sizes = Counter(step.group for step in scenario.steps)
@@ -428,7 +391,8 @@ class WarmUpRun:
         warm_up.links = sorted(self._client.links)
         if self._client.relay.has_tunnelled:
             warm_up.notes.append("What the scenario sends through a WebSocket. It was only passed on.")
-        warm_up.contracts = application.contracts
+        if application.experiment.expect.outcomes:
+            warm_up.notes.append("[expect.outcomes], which only a run under load checks.")
         warm_up.effects = {
             name: KnownEffect(may_repeat=effect.times == "at-least-once", tables=self._sources_of(effect))
             for name, effect in application.experiment.expect.effects.items()
@@ -436,15 +400,6 @@ class WarmUpRun:
         warm_up.tables = sorted(self._sampler.watcher.table_names())
         warm_up.too_large = sorted(self._sampler.watcher.too_large)
         warm_up.settle_s = application.settle_ns / NS_PER_S
-
-    def _require_outcomes(self) -> None:
-        """Raises RunError if `[expect.outcomes]` would apply to no request."""
-        warm_up = self._warm_up
-        warm_up.outcomes = self._sampler.application.experiment.expect.outcomes
-        if warm_up.outcomes and not warm_up.contracts and not any(each.outcome for each in warm_up.requests):
-            effects = {step.name: effects_in(self._observations[step][0].changes) for step in self._sampler.steps()}
-            seen = "".join(f" {name} has {', '.join(found)}." for name, found in effects.items() if found)
-            raise RunError(f"expect.outcomes: no request of the scenario has exactly the effects of an outcome.{seen}")
 
     def _sources_of(self, effect: EffectQuery) -> list[str]:
         """Return the tables, keys or stubs from which an effect is read. A command may read the log of any stub."""

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 
 from chaosctl.applications.records.trials import CLIENTS, TIME, Change, KnownRequest, Sample, Trial, UsualMessage
 from chaosctl.applications.reference.behavior import LeftOut, Normal, Scope, is_among
-from chaosctl.applications.reference.comparison import Comparison
+from chaosctl.applications.reference.comparison import Comparison, by_kind
 from chaosctl.applications.reference.rows import Trait
 from chaosctl.experiment.suggestions import join_names
 
@@ -72,11 +72,11 @@ class Account:
             if set(tested).issuperset(each.requests):
                 self._add_left_out(normal.scope(each.requests), normal.without_ignored(each.changes))
         self._add_samples(normal, tested)
+        for request in requests:
+            self.gaps += _unreliable_effects(normal, request)
 
     def _add_blind(self, normal: Normal, requests: list[KnownRequest]) -> None:
-        blind = [
-            each.name for each in requests if not (each.name in normal.warm_up.contracts or _changes(normal, each))
-        ]
+        blind = [each.name for each in requests if not _changes(normal, each)]
         later = [*normal.warm_up.idle_changes, *(change for sample in normal.samples for change in sample.changes)]
         changing = {change.table for change in later}
         for name in blind:
@@ -111,7 +111,7 @@ class Account:
             return
         # A view or a partition changes a table that no statement names.
         is_alias = not is_too_large and _unnamed(normal, request)
-        if is_alias or request.unread_stores or request.name in warm_up.contracts:
+        if is_alias or request.unread_stores:
             self._names["Written, but not read under that name"].add(table)
         else:
             why = "is too large to compare" if is_too_large else "is no table that chaosctl can read"
@@ -153,9 +153,7 @@ class Account:
 
     def _add_samples(self, normal: Normal, tested: Sequence[str]) -> None:
         for names, race in dict.fromkeys((tuple(each.requests), each.race) for each in normal.samples):
-            if with_outcomes := [name for name in names if normal.warm_up.request(name).has_outcomes]:
-                self._names["All but the effects, because there are several outcomes"].update(with_outcomes)
-            elif set(tested).issuperset(names):
+            if set(tested).issuperset(names):
                 self._add_variation(names[0], normal.scope(names).comparison(race))
                 stubs = {stub for sample in normal.samples_of(names, race) for stub in normal.doubled_stubs(sample)}
                 self.gaps += [VARYING_CALLS.format(request=names[0], stub=stub) for stub in sorted(stubs)]
@@ -183,6 +181,27 @@ def unread_stores(normal: Normal, requests: Sequence[str]) -> Iterator[str]:
             yield f"{names[0]} uses {name}, which {why}. A lost write there would not show. {HOW_TO_GO_ON.format(name)}"
 
 
+def _unreliable_effects(normal: Normal, request: KnownRequest) -> Iterator[str]:
+    """Yield a gap for each declared effect that is missing or repeated even without a fault.
+
+    Trials are compared with what happens without a fault, so they would take that loss or repetition for right.
+    """
+    scope = normal.scope([request.name])
+    changes_by_run = [scope.own(sample.changes) for sample in normal.samples_of([request.name])]
+    for name, effect in normal.warm_up.effects.items():
+        counts = [len(by_kind(changes)["effect", name, "new"]) for changes in changes_by_run]
+        if any(counts) and not all(counts):
+            yield (
+                f'Without a fault, {request.name} has the effect "{name}" only sometimes, so no trial can show its '
+                "loss. Send a request of its own for each way to end."
+            )
+        elif request.is_operation and not effect.may_repeat and max(counts, default=0) > 1:
+            yield (
+                f'Even without a fault, "{name}" happens more than once for one {request.name}. '
+                'If that is allowed, give the effect times = "at-least-once".'
+            )
+
+
 def _unseen_jobs(normal: Normal, requests: list[KnownRequest]) -> Iterator[str]:
     """Yield a gap for each request that always changes keys that may be a queue, if nothing else shows its job."""
     for request in requests:
@@ -198,7 +217,7 @@ def _unseen_jobs(normal: Normal, requests: list[KnownRequest]) -> Iterator[str]:
 def _shows_its_job(normal: Normal, request: KnownRequest) -> bool:
     """Return whether a request has a declared effect, or a compared change that may come from a worker."""
     warm_up, changes = normal.warm_up, _changes(normal, request)
-    if request.name in warm_up.contracts or any(change.store == "effect" for change in changes):
+    if any(change.store == "effect" for change in changes):
         return True
     if not warm_up.has_worker:
         return bool(changes)  # The worker is a thread of another program.

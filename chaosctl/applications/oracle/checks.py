@@ -1,15 +1,12 @@
 """The properties of a trial. Each has one check, which returns an anomaly or None. `symptoms.py` has their words."""
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.history.effects import Contract
 from chaosctl.applications.oracle.differences import cell_text
 from chaosctl.applications.oracle.endings import Case, Ending
 from chaosctl.applications.oracle.traits import disturbed_traits, lost_traits
-from chaosctl.applications.oracle.undone import effects_in
-from chaosctl.applications.records.trials import Answer, Change, Moment, TracedId
+from chaosctl.applications.records.trials import Answer, Change, Moment
 from chaosctl.applications.reference.behavior import is_among, is_like
 from chaosctl.applications.reference.comparison import Kind, Mismatch, by_kind, cells_at
 
@@ -23,11 +20,6 @@ Name = Literal[
     "in doubt",
     "stuck",
     "stuck before",
-    "effects wiped",
-    "effect repeated",
-    "no effect",
-    "effect missing",
-    "no outcome",
     "others harmed",
     "others changed",
     "no samples",
@@ -36,7 +28,6 @@ Name = Literal[
     "unfinished",
     "not undone",
     "doubtful abort",
-    "unknown outcome",
     "doubtful rows",
     "unusual count",
     "unusual trait",
@@ -77,12 +68,12 @@ def find_anomalies(case: Case) -> Iterator[Anomaly]:
     if trial.in_doubt:  # Its data is undecided, and its locks may stop any request.
         groups = [[ends_its_branches]]
     elif trial.answers and not (trial.missed or trial.fault.get("burst")):  # A burst tests only the recovery.
-        own_work: list[Check] = [has_declared_effects, has_declared_outcome, ends_like_a_sample]
+        own_work: list[Check] = [ends_like_a_sample]
         if trial.race and len(trial.answers) == 2:
             own_work += [keeps_values_apart, hides_deadlocks, refuses_no_valid_request, has_one_winner]
             own_work += [keeps_answers_apart, answers_like_an_order]
         own_work += [does_what_it_claims, undoes_what_it_refuses, has_usual_traits]
-        groups += [[keeps_earlier_effects, spares_other_requests], own_work, [leaves_no_doubt], [has_usual_counts]]
+        groups += [[spares_other_requests], own_work, [leaves_no_doubt], [has_usual_counts]]
     groups += [[serves_later_requests], [passes_scenario]]
     for group in groups:
         if anomaly := next(filter(None, (check(case) for check in group)), None):
@@ -116,7 +107,7 @@ def recovers(case: Case) -> Anomaly | None:
 def serves_later_requests(case: Case) -> Anomaly | None:
     """After the fault, new requests do what they did before it."""
     later = case.trial.later_sample
-    if later is None or case.has_outcomes or (model := case.model(later.requests, later.race)) is None:
+    if later is None or (model := case.model(later.requests, later.race)) is None:
         return None
     usual = case.scope.own(model.changes)
     fit = case.fit(Ending.USUAL, case.scope.own(later.changes) + case.scope.of_others(later.changes), usual)
@@ -130,13 +121,6 @@ def passes_scenario(case: Case) -> Anomaly | None:
 
 
 # Other requests.
-
-
-def keeps_earlier_effects(case: Case) -> Anomaly | None:
-    """A declared effect that has happened stays."""
-    earlier = [trace for trace in case.trial.traces if trace.is_earlier]
-    lost = sorted({effect for trace in earlier for effect, count in trace.counts.items() if not count})
-    return Anomaly("effects wiped", lost, {"count": len(earlier)}) if earlier else None
 
 
 def spares_other_requests(case: Case) -> Anomaly | None:
@@ -159,46 +143,10 @@ def _may_be_upkeep(row: Change, case: Case) -> bool:
 # The request's own work.
 
 
-def has_declared_effects(case: Case) -> Anomaly | None:
-    """An operation has the effects of one outcome, or none if it has failed."""
-    trial, contracts = case.trial, case.normal.warm_up.contracts
-    is_repeated = trial.race == "twice" or (trial.race is None and len(trial.answers) > 1)
-    if is_repeated and not case.request.is_idempotent:
-        return None
-    traces = [each for each in trial.traces if each.operation in contracts and not each.is_earlier]
-    anomalies = filter(None, (_wrong_effects(trace, contracts[trace.operation]) for trace in traces))
-    return min(anomalies, key=lambda anomaly: anomaly.name != "effect repeated", default=None)
-
-
-def _wrong_effects(trace: TracedId, contract: Contract) -> Anomaly | None:
-    facts = {"trace": trace}
-    if repeated := contract.repeated_effects(Counter(trace.counts)):
-        return Anomaly("effect repeated", repeated, facts)
-    present = [effect for effect, count in trace.counts.items() if count]
-    absent = [effect for effect in trace.counts if effect not in present]
-    if contract.outcome_with(set(present)) is not None:
-        return None
-    if not present:
-        return Anomaly("no effect", absent, facts) if trace.is_acknowledged else None
-    return Anomaly(
-        "effect missing" if absent and len(contract.outcomes) == 1 else "no outcome", absent or present, facts
-    )
-
-
-def has_declared_outcome(case: Case) -> Anomaly | None:
-    """The effects of a scenario's request are those of one outcome per attempt, or as in a sample."""
-    if case.outcomes is not None or any(not (fit.abort or fit.rows.changes) for fit in case.fits):
-        return None
-    counts = effects_in(case.trial.changes)
-    found = ", ".join(f"{count} x {name}" for name, count in sorted(counts.items()))
-    subjects = sorted(counts or case.normal.warm_up.outcomes[case.request.outcome])
-    return Anomaly("unknown outcome", subjects, {"effects": found or "no effect"})
-
-
 def ends_like_a_sample(case: Case) -> Anomaly | None:
     """The changes are those of one ending."""
     if not case.fits:
-        return None if case.has_outcomes else Anomaly("no samples")
+        return Anomaly("no samples")
     ending, usual, wrong, _doubtful, _remarks, abort = case.fits[0]
     if not wrong.changes:
         return None

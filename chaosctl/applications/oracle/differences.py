@@ -126,8 +126,10 @@ def _different_count(rows: Mismatch, usual: list[Change], total: int, comparison
     others = f", not counting {total - counts[0]} more" if total > counts[0] else ""
     sentence = f"{_escaped(example.table)} {past} {amounts[0]}{others}. {{}}, it {present} {amounts[1]}."
     if example.store == "effect" and example.verb == "new":
-        times = [{0: "never", 1: "once", 2: "twice"}.get(number, f"{number} times") for number in counts]
-        sentence = f'"{_escaped(example.table)}" happened {times[0]}. {{}}, it happens {times[1]}.'
+        times = [{1: "once", 2: "twice"}.get(number, f"{number} times") for number in counts]
+        happened = f"happened {times[0]}" if counts[0] else "did not happen"
+        happens = f"happens {times[1]}" if counts[1] else "does not happen"
+        sentence = f'"{_escaped(example.table)}" {happened}. {{}}, it {happens}.'
 
     found, expected = (_count_text(count, odd, comparison) for count, odd in zip(counts, rows, strict=True))
     verb = "" if example.store in ("call", "mail") else f"{example.verb} "

@@ -19,13 +19,10 @@ from typing import NamedTuple
 
 from chaosctl.applications.oracle.states import States
 from chaosctl.applications.oracle.tolerances import Excuses
-from chaosctl.applications.oracle.undone import Abort, Attempt, abort_in, effects_in, outcomes_with, overtaken_work
+from chaosctl.applications.oracle.undone import Abort, Attempt, abort_in, overtaken_work
 from chaosctl.applications.records.trials import Answer, Change, Sample, Trial
 from chaosctl.applications.reference.behavior import Normal, is_among, is_like
 from chaosctl.applications.reference.comparison import Mismatch
-
-MAX_OUTCOMES = 5
-"""Bounds the combinations that are tried. No more attempts of one trial have an effect."""
 
 OVERTAKEN = "{1} can stop {0} before its work, and then leaves out its own"
 
@@ -77,7 +74,6 @@ class Case:
         self.scope = self.normal.scope(trial.requests)
         self.comparison = self.scope.comparison(trial.race or ("twice" if len(trial.answers) > 1 else None))
         self.found = self.scope.own(trial.changes)
-        self.has_outcomes = any(self.normal.warm_up.request(name).has_outcomes for name in trial.requests)
 
     # Answers.
 
@@ -118,7 +114,7 @@ class Case:
     @cached_property
     def fits(self) -> list[Fit]:
         """One for each ending, the closest first. Empty if the samples are missing."""
-        endings = [] if self.has_outcomes else list(self._endings())
+        endings = list(self._endings())
         if endings and all(self.has_failed):
             endings.append((Ending.NOTHING, []))
         fits = [self.fit(ending, self.found, self.scope.own(changes)) for ending, changes in endings]
@@ -189,18 +185,6 @@ class Case:
         paths = (each.unfinished(row) for each in self.states.values() if not each.other_words(row))
         return next(filter(None, paths), [])
 
-    @cached_property
-    def outcomes(self) -> tuple[str, ...] | None:
-        """The entries of `[expect.outcomes]` that the attempts of a scenario's request had. None if there are none."""
-        warm_up, race = self.normal.warm_up, self.trial.race
-        if not self.request.outcome or race == "together":
-            return ()
-        most = 1 if self.request.is_idempotent and race != "two-users" else len(self.trial.answers)
-        successes = self.has_failed.count(False)
-        counts = range(successes if race == "two-users" else min(1, successes), min(most, MAX_OUTCOMES) + 1)
-        may_repeat = [name for name, effect in warm_up.effects.items() if effect.may_repeat]
-        return outcomes_with(effects_in(self.trial.changes), warm_up.outcomes, counts, may_repeat)
-
     def _undone_fits(self) -> Iterator[Fit]:
         endings = [
             (attempt, self.fit(Ending.ONE_UNDONE if rows else Ending.UNDONE, self.found, self.scope.own(rows)), context)
@@ -211,7 +195,7 @@ class Case:
         for attempt, fit, context in endings:
             if is_kept and attempt.is_acknowledged and attempt.request not in attempt.states.aborting:
                 continue
-            if abort := self._abort_in(fit, attempt):
+            if abort := abort_in(fit.rows, attempt, self.comparison):
                 yield _with_abort(fit, abort._replace(name=abort.name + context))
 
     def _overtaken_fits(self) -> Iterator[Fit]:
@@ -220,19 +204,6 @@ class Case:
                 fit = self.fit(Ending.SERIAL, self.found, self.scope.own(order.changes))
                 if abort := overtaken_work(fit.rows, order, self.found, states, self.comparison):
                     yield _with_abort(fit, abort)._replace(remarks=[*fit.remarks, OVERTAKEN.format(*names)])
-
-    def _abort_in(self, fit: Fit, attempt: Attempt) -> Abort | None:
-        """The file may allow an outcome, with the rows that its queries read. Money must not stay frozen even so."""
-        abort = abort_in(fit.rows, attempt, self.comparison)
-        if set(self.outcomes or ()) <= {self.request.outcome}:
-            return abort
-        if attempt.is_internal:
-            return None
-        sources = [table for effect in self.normal.warm_up.effects.values() for table in effect.tables]
-        wrong = abort.wrong if abort else fit.wrong
-        declared = [row for row in wrong.surplus if row.store == "effect" or is_among(row.table, sources)]
-        wrong = wrong.without(row for row in declared if not self.unfinished(row))
-        return Abort(wrong, Mismatch([], []), "the outcome " + " and ".join(self.outcomes or ()), is_evident=True)
 
     def _undone_endings(self) -> Iterator[tuple[Attempt, list[Change], str]]:
         """Yield an attempt that may be undone, the work of the others, and words that tell this ending apart."""

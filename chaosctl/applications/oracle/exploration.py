@@ -166,11 +166,6 @@ def _other_checks(run: StoredRun, judgements: list[Judgement]) -> Iterator[Check
     checks.pop("changes", None)
     if any(symptom.kind in ("stuck", "hangs") or symptom.doubt for symptom in symptoms):
         checks.pop("progress", None)
-    # This check ignores the IDs of those trials, so a failure is about other requests.
-    effects = checks.pop("effects", None) if symptoms else None
-    if effects and effects.result is Verdict.FAIL and not any(symptom.is_traced for symptom in symptoms):
-        why = f"{effects.why} No trial showed this, so its cause is not known."
-        yield replace(effects, result=Verdict.UNKNOWN, why=why)
     yield from checks.values()
 
 

@@ -107,10 +107,10 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
 
 
 def _is_evident(symptom: Symptom, search: Search) -> bool:
-    """A declared effect that happens twice or disappears is a bug. So is a program that only a restart repairs."""
-    if search.shared_file and search.workers > 1:  # Another instance may have done either.
+    """Return whether a symptom needs no repetition: a program that only a restart repairs has a bug."""
+    if search.shared_file and search.workers > 1:  # Another instance may have blocked it.
         return False
-    return symptom.kind == "stuck" or (symptom.is_traced and not symptom.may_heal)
+    return symptom.kind == "stuck"
 
 
 def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: Search) -> Iterator[str]:

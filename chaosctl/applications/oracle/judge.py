@@ -1,17 +1,15 @@
 """The verdict on one trial. The runner asks for it while it waits, and every report asks again."""
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
 from msgspec import to_builtins
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.effects import all_final_traces
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.applications.oracle.attempts import HalfDone, half_done_before_retry
-from chaosctl.applications.oracle.checks import find_anomalies, has_declared_outcome, serves_later_requests
+from chaosctl.applications.oracle.checks import find_anomalies, serves_later_requests
 from chaosctl.applications.oracle.endings import Case, Ending
 from chaosctl.applications.oracle.symptoms import Symptom, symptom_of
 from chaosctl.applications.records.trials import (
@@ -19,7 +17,6 @@ from chaosctl.applications.records.trials import (
     RestartSampled,
     Sample,
     Sampled,
-    TracedId,
     Trial,
     TrialEnded,
     WarmedUp,
@@ -115,15 +112,8 @@ def judge_trials(recording: Recording, ignore: Sequence[str]) -> tuple[Judge, li
     judge = Judge(next((event.warm_up for event in reversed(events_of(recording, WarmedUp))), WarmUp()), ignore)
     judge.samples = [event.sample for event in events_of(recording, Sampled)]
     judge.restarts = {event.service: event.changes for event in events_of(recording, RestartSampled)}
-    # A queue may repeat a job long after its trial. The ID in the last reading of the effects shows whose it was.
-    final_counts = {trace.id: Counter(trace.counts) for trace in all_final_traces(recording)}
-
-    def with_late_repeats(trace: TracedId) -> TracedId:
-        late = {name: count for name, count in final_counts.get(trace.id, {}).items() if count > 1}
-        return replace(trace, counts=trace.counts | late)
-
     judge.trials = trials = [event.trial for event in events_of(recording, TrialEnded)]
-    return judge, [judge.judge(replace(each, traces=list(map(with_late_repeats, each.traces)))) for each in trials]
+    return judge, [judge.judge(each) for each in trials]
 
 
 def _ending(case: Case) -> TrialEnding:
@@ -131,7 +121,7 @@ def _ending(case: Case) -> TrialEnding:
     if trial.missed or trial.unread or trial.fault.get("burst") or not (trial.answers and case.fits):
         return ""
     fit = case.fits[0]
-    if trial.in_doubt or fit.wrong.changes or has_declared_outcome(case):
+    if trial.in_doubt or fit.wrong.changes:
         return "neither"
     if fit.abort:
         return "unclear" if fit.doubtful.changes else "undone"

@@ -13,7 +13,7 @@ from chaosctl.applications.oracle.differences import Difference, difference_at, 
 from chaosctl.applications.oracle.endings import Case, Ending, Fit
 from chaosctl.applications.oracle.holds import how_held
 from chaosctl.applications.oracle.takeovers import absence_details
-from chaosctl.applications.records.trials import TracedId, Trial
+from chaosctl.applications.records.trials import Trial
 from chaosctl.services.requests.scenario_output import failed_assertion
 
 LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
@@ -77,8 +77,6 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For a question about an abort: all that it leaves."""
     may_heal: bool = False
     """Whether more work could still put it right."""
-    is_traced: bool = False
-    """Whether the ID of the request shows it, so that no other trial can be to blame."""
     doubt: str = ""
     """Why this may be no bug. Empty if it is proven."""
     is_question: bool = False
@@ -105,22 +103,16 @@ _WORDS: dict[Name, _Words] = {
     "stuck before": _Words("stuck", "The application {outage}, after an earlier trial."),
     "later wrong": _Words("stays wrong", "After a fault in {request}, later requests go wrong: {difference}"),
     "scenario fails": _Words("scenario fails", "The scenario fails: {assertion}"),
-    "effects wiped": _Words("harms others", "Earlier requests lost their effects: {count} had them before this fault."),
     "others harmed": _Words("harms others", _OTHERS),
     "others changed": _Words(
         "touches others", _OTHERS, "Is a timer or a restart meant to change {subjects} like that?"
     ),
-    "effect repeated": _Words("doubled", '"{repeated}" happened {times}.'),
-    "no effect": _Words("lost", "An acknowledged {trace.operation} had no effect."),
-    "effect missing": _Words("lost", "{present} happened without {absent}."),
-    "no outcome": _Words("lost", "{present} happened, which fits no outcome."),
     "no samples": _Words("lost", "{sent}: it has no samples."),
     "too much": _Words("doubled", "{sent}: {difference}"),
     "too little": _Words("lost", "{sent}: {difference}"),
     "unfinished": _Words("unfinished", "{sent}: {state}. {difference}"),
     "not undone": _Words("not undone", "{sent}: it gave up, but {difference}"),
     "doubtful abort": _Words("undone", "{sent}: it gave up, and left {remains}.", "Is that a right way to give up?"),
-    "unknown outcome": _Words("lost", "{sent}: it had {effects}, which fits no outcome."),
     "doubtful rows": _Words("differs", "{sent}: {difference}", "Is it harmless if {subjects} ends like that?"),
     "unusual count": _Words(
         "varies more",
@@ -183,7 +175,6 @@ def symptom_of(anomaly: Anomaly, case: Case) -> Symptom:
         reference=anomaly.ending.value,
         remains=str(facts.get("remains", "")),
         may_heal=_may_heal(words.kind, anomaly),
-        is_traced="trace" in facts or anomaly.name == "effects wiped",
     )
     symptom.details.extend(absence_details(case.trial, is_repeated=words.kind == "doubled"))
     if doubt := _doubt(anomaly, symptom, case.trial):
@@ -213,18 +204,11 @@ def _harm(anomaly: Anomaly, differences: list[Difference], case: Case) -> Harm |
         return None
     failures = [failed or each.is_refusal for failed, each in zip(case.has_failed, case.trial.answers, strict=True)]
     if all(failures) and not case.ends_with_other_success:
-        return Harm.NOT_ATOMIC if case.found or case.trial.traces else None
+        return Harm.NOT_ATOMIC if case.found else None
     if kind in ("not undone", "unfinished"):
         is_of_failure = any(failures) and (anomaly.ending is Ending.ONE_UNDONE or endings_around(case))
         return Harm.NOT_ATOMIC if is_of_failure else Harm.WRONG
-    return _HARM_TO_EFFECTS.get(anomaly.name) or _harm_to_rows(anomaly, differences, case)
-
-
-_HARM_TO_EFFECTS: dict[Name, Harm] = {
-    "effect repeated": Harm.DOUBLED,
-    "no effect": Harm.LOST,
-    "effect missing": Harm.LOST,
-}
+    return _harm_to_rows(anomaly, differences, case)
 
 
 def _harm_to_rows(anomaly: Anomaly, differences: list[Difference], case: Case) -> Harm:
@@ -291,7 +275,7 @@ def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
     if anomaly.name == "stuck" and trial.outage and not trial.outage.is_proven:
         return f"It may have sold out, or its work may be late. {LATE_ADVICE}"
     why = trial.unread or (symptom.may_heal and trial.pending)
-    is_about_data = symptom.differences or symptom.is_traced or anomaly.name == "unknown outcome"
+    is_about_data = symptom.differences
     return f"It may be late: {why}. {LATE_ADVICE}" if why and is_about_data else ""
 
 
@@ -307,18 +291,11 @@ def _facts(anomaly: Anomaly, differences: list[Difference], case: Case) -> dict[
         "statuses": " and ".join(answer.status for answer in trial.answers),
         "serial": " and ".join(answer.status for sample in case.orders[0][:1] for answer in sample.answers),
     }
-    if isinstance(trace := anomaly.facts.get("trace"), TracedId):
-        for name, is_present in {"present": True, "absent": False}.items():
-            facts[name] = " and ".join(f'"{each}"' for each, count in trace.counts.items() if bool(count) == is_present)
-        facts["repeated"] = repeated = next(iter(anomaly.subjects), "")
-        facts["times"] = "twice" if trace.counts.get(repeated) == 2 else f"{trace.counts.get(repeated)} times"
     return facts | dict(anomaly.facts)
 
 
 def _details(anomaly: Anomaly, case: Case) -> list[str]:
     trial = case.trial
-    if isinstance(trace := anomaly.facts.get("trace"), TracedId):
-        return ["Found {}.".format(", ".join(f"{count} x {effect}" for effect, count in trace.counts.items()))]
     if trial.outage and anomaly.name in ("stuck", "stuck before"):
         return [trial.outage.what]
     if trial.scenario_output is not None and anomaly.name == "scenario fails":

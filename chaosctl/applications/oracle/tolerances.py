@@ -171,8 +171,8 @@ class Excuses:
         """Return whether no sample adds such a row, or the program has given it a word of its own after the fault."""
         kind = kind_of(change)
         rows = [row for sample in self.comparison.rows(kind) for row in sample]
-        if change.store == "effect" or not rows:
-            return change.store != "effect"
+        if not rows:
+            return True
         is_marked = change.store == "mail" or is_among(change.table, self.trial.written_after_fault)
         return any(
             isinstance(pair[1], str) and self.comparison.is_whole(kind, path) and pair not in cells_at(path, rows)

@@ -4,9 +4,7 @@ Take away the work of the attempts that were done, and the rest must be a clean 
 client got an error. After an answer of success, the user is asked, unless the scenario has such an abort itself.
 """
 
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import combinations_with_replacement
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.aborts import Grade, Remains
@@ -177,22 +175,3 @@ def _pairs(doing: list[Change], undoing: list[Change], states: States) -> list[C
                 paired += [row, other]
                 break
     return paired
-
-
-# `[expect.outcomes]` for the requests of a scenario.
-
-
-def effects_in(changes: Sequence[Change]) -> Counter[str]:
-    return Counter(row.table for row in changes if (row.store, row.verb) == ("effect", "new") and not row.is_foreign)
-
-
-def outcomes_with(
-    effects: Counter[str], outcomes: Mapping[str, list[str]], counts: range, may_repeat: Sequence[str] = ()
-) -> tuple[str, ...] | None:
-    """Return some outcomes, one for each attempt that had any, which together have exactly these effects."""
-    for count in counts:
-        for names in combinations_with_replacement(outcomes, count):
-            total = Counter(effect for name in names for effect in outcomes[name])
-            if total <= effects and total.keys() == effects.keys() and set(effects - total) <= set(may_repeat):
-                return names
-    return None

@@ -61,11 +61,10 @@ def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
     rivals = [name for name in _neighbours(request, warm_up) if request.lock.name in warm_up.request(name).writes]
     guarded = list(map(str, request.lock.guarded))
     for write in (each for each in request.messages if str(each) in guarded):
-        if request.is_idempotent or not request.has_outcomes:
-            yield LongHold(request, write, "lock-expiry", "twice")
+        yield LongHold(request, write, "lock-expiry", "twice")
         if rivals:
             yield LongHold(request, write, "lock-expiry", "together", rivals[0])
-        elif request.is_idempotent or request.has_outcomes:
+        elif request.is_idempotent:
             yield LongHold(request, write, "lock-expiry", "two-users")
 
 

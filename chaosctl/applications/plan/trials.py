@@ -232,7 +232,7 @@ class _Planner:
         if rival:
             keys, action = {"race": "together", "with": rival.request.name}, f"race with {rival.request.name}"
         else:
-            race = "two-users" if self.request.is_idempotent or self.request.has_outcomes else "twice"
+            race = "two-users" if self.request.is_idempotent else "twice"
             keys, action = {"race": race}, f"race ({race})"
         action += f", pause of the active {program}"
         trial = self.trial("pause", self._before_transaction(step), action, target=program, until=TAKEOVER, **keys)
@@ -271,8 +271,7 @@ class _Planner:
         return [self._race(message, "together", other) for message in holds[: MAX_HOLDS["together"]]]
 
     def _races_with_itself(self) -> list[Race]:
-        can_judge_twice = self.request.is_idempotent or not self.request.has_outcomes
-        return ["twice", "two-users"] if can_judge_twice else ["two-users"]
+        return ["twice", "two-users"]
 
     def _holds(self, messages: list[UsualMessage], shared: set[str]) -> list[UsualMessage]:
         """Return the messages before which to hold a request, the likeliest first. Another one uses `shared`.

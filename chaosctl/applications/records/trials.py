@@ -11,7 +11,6 @@ from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.analysis.history.effects import Contract
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.experiment.model import TAKEOVER, Race
 
@@ -187,15 +186,13 @@ class KnownRequest(Record, kw_only=True):
     """Such as `POST /orders/*`, with ` #2` if an earlier request has that name."""
     status: str = ""
     """Of its usual answer."""
+    is_operation: bool = False
+    """Whether it is an entry of `operations`, which has one ID for all its effects."""
     is_safe: bool = False
     """Whether its method promises to change nothing."""
     is_idempotent: bool = False
     is_async: bool = False
     """Whether some of its work comes after its answer, or from a worker."""
-    outcome: str = ""
-    """For a request of the scenario: the entry of `[expect.outcomes]` that its first sample has."""
-    has_outcomes: bool = False
-    """Whether `[expect.outcomes]` lets it end in several ways. Only its effects are compared then."""
     messages: list[UsualMessage] = []
     messages_if_first: list[UsualMessage] = []
     """For a request that usually writes nothing: those that it causes if it overtakes the one before it."""
@@ -273,9 +270,7 @@ class WarmUp(Record, kw_only=True):
     polled: list[str] = []
     """The tables and keys that the idle application touches."""
     idle_changes: list[Change] = []
-    contracts: dict[str, Contract] = {}
     effects: dict[str, KnownEffect] = {}
-    outcomes: dict[str, list[str]] = {}
     tables: list[str] = []
     """Those that are read."""
     too_large: list[str] = []
@@ -292,9 +287,9 @@ class WarmUp(Record, kw_only=True):
 
     @property
     def needs_last_readings(self) -> bool:
-        """Whether the end of a run may show what no trial does: an effect that repeats late, or an unused server."""
+        """Whether the end of a run may show what no trial does: a server that no program ever uses."""
         servers = {name for name, service in self.services.items() if service.role == "server"}
-        return bool(self.contracts or servers - {dest for _, dest in self.links})
+        return bool(servers - {dest for _, dest in self.links})
 
     def request(self, name: str) -> KnownRequest:
         return next((each for each in self.requests if each.name == name), KnownRequest(name=name))
@@ -310,17 +305,6 @@ class WarmUp(Record, kw_only=True):
 
     def role_of(self, service: str) -> str:
         return self.services[service].role if service in self.services else "client"
-
-
-class TracedId(Record, kw_only=True):
-    """How often each declared effect of an operation lists one ID."""
-
-    operation: str
-    id: str
-    counts: dict[str, int]
-    is_acknowledged: bool = False
-    is_earlier: bool = False
-    """Whether it had all its effects before the trial."""
 
 
 class Outage(Record, kw_only=True):
@@ -395,7 +379,6 @@ class Trial(Record, kw_only=True):
     changes: list[Change] = []
     changes_before_retry: list[Change] | None = None
     """Those of the first attempt. None without a retry, or if they could not be read or were not yet decided."""
-    traces: list[TracedId] = []
     sample_count: int = 0
     """How many samples there were when it began."""
     later_sample: Sample | None = None

@@ -155,7 +155,7 @@ def changes_between(old: WarmUp, new: WarmUp) -> Iterator[str]:
     names = {request.name for request in new.requests}
     for before in old.requests:
         now = new.request(before.name)
-        if before.name in names and not any(each.is_async or each.has_outcomes for each in (before, now)):
+        if before.name in names and not any(each.is_async for each in (before, now)):
             yield from _differences(before.name, _lasting_steps(old, before), _lasting_steps(new, now))
 
 

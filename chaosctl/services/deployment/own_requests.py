@@ -104,12 +104,8 @@ class OwnRequestsDeployment(ServiceDeployment):
     async def read_finally(self) -> None:
         """Read the effects with the file's queries, in place of the workload's final reads."""
         if self.application.contracts:
-            await self.recovery.find_outage(self.application.wait_until_finished, self.last_work_timeout_ns())
+            await self.recovery.find_outage(self.application.wait_until_finished, self.parts.recovery_timeout_ns)
             self.application.record_last_reading()
-
-    def last_work_timeout_ns(self) -> int:
-        """Return how long the end of the run waits for missing effects, beyond the settle time."""
-        return self.parts.recovery_timeout_ns
 
 
 def _programs_in_restart_order(parts: Parts) -> list[list[str]]:

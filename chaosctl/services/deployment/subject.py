@@ -39,8 +39,6 @@ class ServicesSubject(Subject):
 
     leaves_data = False  # A service may write hundreds of megabytes.
     router_class = AdapterRouter
-    request_checks: tuple[str, ...] = ()
-    """The checks that a file with requests of its own always gets."""
 
     @cached_property
     def system_class(self) -> type[System]:
@@ -64,13 +62,13 @@ class ServicesSubject(Subject):
             workload.declare(self.experiment.system.services)
         return workload
 
+    def request_checks(self) -> list[str]:
+        """Return the checks of what the user's own requests cause."""
+        return ["effects"] if self.experiment.expect.effects and self.experiment.system.operations() else []
+
     def with_own_checks(self, names: list[str]) -> list[str]:
-        experiment = self.experiment
-        own_names = list(self.request_checks)
-        if experiment.expect.effects and experiment.system.operations():
-            own_names.append("effects")
-        if experiment.has_own_requests:
-            names = [*own_names, *names] or ["answers"]
+        if self.experiment.has_own_requests:
+            names = [*self.request_checks(), *names] or ["answers"]
         return super().with_own_checks(names)
 
     # What it needs from the machine.

@@ -60,10 +60,7 @@ class Application:
     """How long readings must stay the same to count as final."""
     timeout_ns: int
     effects: dict[str, list[str]] = field(default_factory=dict)
-    traces: list[Trace] = field(default_factory=list)
     """What `refresh` has read last."""
-    judged_ids: set[str] = field(default_factory=set)
-    """The IDs that a trial has judged already. They have no trace from then on."""
     _attempts: list[RequestAttempt] = field(default_factory=list)
     _finished_ids: set[str] = field(default_factory=set)
     _final: FinalReading | None = None
@@ -157,19 +154,22 @@ class Application:
             reading = await self.queries.read()
             ending = wait.add_reading(reading, len(self._incomplete_traces(reading)), asked_ns, self.clock.stalls())
             if ending is not None:
-                return FinalReading(
-                    self.contracts, reading, ending, since_ns, asked_ns, sorted(self.judged_ids), wait.overtime_ns
-                )
+                return FinalReading(self.contracts, reading, ending, since_ns, asked_ns, wait.overtime_ns)
             await self.clock.sleep(READ_INTERVAL_NS)
 
     # Readings and traces.
 
     async def refresh(self) -> str:
-        """Read the effects into `effects` and `traces`. Return the error if a query fails."""
+        """Read the effects into `effects`. Return the error if a query fails."""
         reading = await self.queries.read(with_pending=False)
         if not reading.error:
-            self.effects, self.traces = reading.effects, self._make_traces(reading)
+            self.effects = reading.effects
         return reading.error
+
+    def awaits_effects(self, since_ns: int) -> bool:
+        """Return whether an operation that was sent since then lacked an effect at the last `refresh`."""
+        incomplete = self._incomplete_traces(Reading(self.effects)) if self.effects else []
+        return any(trace.attempt and trace.attempt.sent_ns >= since_ns for trace in incomplete)
 
     def _incomplete_traces(self, reading: Reading) -> list[Trace]:
         return [trace for trace in self._make_traces(reading) if trace.is_incomplete]
@@ -203,8 +203,7 @@ class Application:
         self._finished_ids.update(trace.id for trace in traces if trace.outcome is not None)
 
     def _make_traces(self, reading: Reading) -> list[Trace]:
-        traces = [] if reading.error else trace_ids(self.contracts, self._attempts, reading)
-        return [trace for trace in traces if trace.id not in self.judged_ids]
+        return [] if reading.error else trace_ids(self.contracts, self._attempts, reading)
 
 
 class FinalWait:
@@ -330,7 +329,7 @@ def _no_first_effects(problem: str, waited_ns: int, *, is_idle: bool, exited_nod
 
 
 def _describe_missing_effects(trace: Trace, reading: Reading) -> str:
-    """Say which effects lack an ID, with a sample of their rows: a query may return the wrong column."""
+    """Say which effects lack an ID, with one of their rows: a query may return the wrong column."""
     clauses = []
     for effect, ids in reading.effects.items():
         if trace.counts.get(effect) == 0:

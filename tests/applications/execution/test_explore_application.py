@@ -69,26 +69,24 @@ def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
     result = explore(write_shop("twice"), "--limit=1")
     (finding,) = result["findings"]
     assert result["exit_code"] == ExitCode.REGRESSED
-    assert finding["title"] == 'Acknowledged work is doubled. "payment" happened twice.'
+    assert finding["title"].startswith("Acknowledged work is doubled.")
+    assert '"payment" happened twice' in finding["title"]
     assert "at bank -> worker: answer to POST" in finding["faults"][0]
     assert f"chaosctl run {finding['file']}" in run_chaosctl("report").stdout
 
 
 @pytest.mark.conformance
-def test_a_rare_compensation_is_explored_and_an_outcome_that_never_occurs_is_named():
+def test_an_operation_that_ends_in_several_ways_without_a_fault_is_undecided():
     result = explore(
-        write_shop("refunds-twice"),
-        "--limit=9",
+        write_shop("none"),
+        "--limit=3",
         "--set=system.environment.REFUNDS=yes",
         '--set=expect.effects.refund={command=["cat", "refunds"]}',
-        '--set=expect.outcomes={done=["order", "payment"], undone=["order", "payment", "refund"], gift=["refund"]}',
+        '--set=expect.outcomes={done=["order", "payment"], undone=["order", "payment", "refund"]}',
     )
-    (finding,) = result["findings"]
-    assert finding["title"] == 'Acknowledged work is doubled. "refund" happened twice.'
-    assert 'The outcome "gift"' in str(result["not_tested"])
-
-    write_shop("none")
-    assert run_chaosctl("run", finding["file"]).returncode == ExitCode.PASSED
+    assert result["verdict"] == "unknown"
+    assert "only sometimes" in str(result["gaps"])
+    assert "[expect.outcomes]" in str(result["not_tested"])
 
 
 @pytest.mark.thorough
@@ -160,7 +158,7 @@ def test_a_missing_effect_without_evidence_is_unknown():
 @pytest.mark.conformance
 def test_ctrl_c_keeps_a_suspect_but_offers_no_test_that_has_not_repeated_it():
     result = explore_and_interrupt("suspect", write_shop("twice"))
-    assert (result["is_interrupted"], result["verdict"]) == (True, "fail")
+    assert (result["is_interrupted"], result["verdict"]) == (True, "unknown")
     assert not result["findings"][0]["file"]
 
 
@@ -185,7 +183,7 @@ def test_a_regression_test_passes_after_the_fix():
     [
         ("outbox", "none", set()),
         ("outbox", "not-idempotent", {'"payment" happened twice.'}),
-        ("dual-write", "dual-write", {'"order" happened without "payment".'}),
+        ("dual-write", "dual-write", {'"payment" did not happen.'}),
     ],
 )
 @pytest.mark.usefixtures("servers")
@@ -193,7 +191,7 @@ def test_exactly_the_bugs_of_the_example_shop_are_found(name, bug, titles):
     result = explore(EXAMPLES / f"shop/{name}.toml", f"--set=system.environment.BUG={bug}")
     assert result["verdict"] == ("fail" if titles else "pass"), result["why"]
     # A crash of the broker may repeat a message more than once.
-    found = {finding["title"].partition(". ")[2] for finding in result["findings"]}
+    found = {re.search(r'"\w+" [^.]*\.', finding["title"])[0] for finding in result["findings"]}
     assert {re.sub(r"[0-9]+ times", "twice", title) for title in found} == titles
 
 
@@ -203,7 +201,8 @@ def test_a_request_that_reached_no_server_is_lost_even_without_pending_queries()
     overrides = ["--set=system.environment.BUG=hides-errors", "--set=expect.pending={}", "--set=expect.deadline=10s"]
     (finding,) = explore(EXAMPLES / "shop/outbox.toml", "--limit=20", *overrides)["findings"]
     assert finding["verdict"] == "fail"
-    assert finding["title"] == "Acknowledged work is lost. An acknowledged order had no effect."
+    assert finding["title"].startswith("Acknowledged work is lost (")
+    assert "did not happen" in finding["title"]
 
 
 @pytest.mark.conformance

@@ -25,12 +25,10 @@ target = "trips"
 restart_after = "10ms"
 when = { from = "hotels", to = "trips", message = "answer to POST /book" }
 """
-OUTCOMES = """[expect.effects]
+EFFECTS = """[expect.effects]
 charge = { sql = "SELECT trip FROM ledger WHERE kind = 'charge'" }
 refund = { sql = "SELECT trip FROM ledger WHERE kind = 'refund'" }
 room = { sql = "SELECT trip FROM bookings WHERE status = 'booked'" }
-[expect.outcomes]
-booked = ["charge", "room"]
 """
 
 
@@ -57,9 +55,8 @@ def test_a_saga_passes_if_it_or_its_recovery_undoes_each_step():
     assert code == ExitCode.PASSED, report
 
 
-def test_the_outcomes_of_the_file_decide_whether_a_scenario_may_end_refunded():
-    code, report = run_saga("compensates", LOST_ANSWER, OUTCOMES + 'refunded = ["charge", "refund"]')
+def test_declared_effects_change_no_verdict_on_a_saga():
+    code, report = run_saga("compensates", LOST_ANSWER, EFFECTS)
     assert code == ExitCode.PASSED, report
-    code, report = run_saga("compensates", LOST_ANSWER, OUTCOMES)
+    code, report = run_saga("forgets", LOST_ANSWER, EFFECTS)
     assert code == ExitCode.REGRESSED, report
-    assert "fits no outcome" in report

@@ -9,17 +9,16 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from chaosctl.analysis.history.effects import Contract
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
 from chaosctl.applications.records.trials import (
     Answer,
     Change,
+    KnownEffect,
     KnownRequest,
     KnownService,
     Sample,
-    TracedId,
     Trial,
     UsualMessage,
     WarmUp,
@@ -55,8 +54,8 @@ def new(table, store="table", **row) -> Change:
     return FLATTENER.change(store, table, None, row)
 
 
-def gone(table, **row) -> Change:
-    return FLATTENER.change("table", table, row, None)
+def gone(table, store="table", **row) -> Change:
+    return FLATTENER.change(store, table, row, None)
 
 
 def changed(table, **columns) -> Change:
@@ -182,12 +181,18 @@ def app(changes: Changes, answer=OK, request: dict | None = None, others=(), **w
     return Run(WarmUp(services=SERVICES, requests=requests, **warm_up)).sampled([PAY], changes, answer)
 
 
-BOTH = ["order", "charge"]
-CONTRACT = Contract(effects=BOTH, exactly_once=["charge"], outcomes={"done": BOTH}, has_id_in_answer=False)
+EFFECTS = {"order": KnownEffect(may_repeat=True), "charge": KnownEffect()}
 
 
-def traced(orders, charges, *answers, request=None, **fields):
-    """Return a run of an operation with two declared effects, which have happened this often."""
-    counts = {"order": orders, "charge": charges}
-    trace = TracedId(operation=PAY, id=OWN_ID, counts=counts, is_acknowledged=OK in (answers or [OK]), **fields)
-    return app([], request=request, contracts={PAY: CONTRACT}).fault([], *answers, traces=[trace])
+def effects(orders, charges) -> list[Change]:
+    return [effect(name) for name in ["order"] * orders + ["charge"] * charges]
+
+
+def operation(changes: Changes, **request) -> Run:
+    """Return a run of an operation with two declared effects."""
+    return app(changes, request={"is_operation": True} | request, effects=EFFECTS)
+
+
+def with_effects(orders, charges, *answers, request=None) -> Run:
+    """Return a trial in which the effects have happened this often. Without a fault, each happens once."""
+    return operation(effects(1, 1), **request or {}).twice(effects(2, 2)).fault(effects(orders, charges), *answers)

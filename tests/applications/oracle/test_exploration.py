@@ -24,10 +24,12 @@ from tests.applications.oracle.recordings import (
     app,
     call,
     changed,
+    effects,
     key,
     message,
     new,
-    traced,
+    operation,
+    with_effects,
 )
 
 ORDER, FEED = new("orders", total=5), new("feed", kind="order")
@@ -84,8 +86,8 @@ FINDINGS = {
     "perhaps late, twice": (LATE, LATE, {}, "unknown", ["unknown missing: feed x1"]),
     "lost after the whole wait": (LATE, NO_FEED, {}, "fail", ["fail missing: feed x1"]),
     "stuck needs no repetition": (STUCK, None, {}, "fail", ["fail stuck after reset between api and db x1"]),
-    "nor does a doubled effect": (traced(1, 2), None, {}, "fail", ["fail POST /pay, doubled: charge x1"]),
-    "but a missing one does": (traced(1, 0), None, {}, "unknown", ["unknown missing: charge x1"]),
+    "a doubled effect does": (with_effects(1, 2), None, {}, "unknown", ["unknown POST /pay, doubled: charge x1"]),
+    "and so does a missing one": (with_effects(1, 0), None, {}, "unknown", ["unknown missing: charge x1"]),
     "one repetition confirms its group": (NO_FEED.fault([ORDER]), NO_FEED, {}, "fail", ["fail missing: feed x2"]),
     "but no other group": (
         BOTH_BUGS,
@@ -198,13 +200,10 @@ def test_exit_code_follows_the_expected_verdict_and_an_interruption():
 @pytest.mark.parametrize(
     ("run", "checks", "verdict"),
     [
-        (RIGHT, {"effects": "fail"}, "fail"),
         (RIGHT, {"progress": "unknown"}, "unknown"),
         (RIGHT, {"progress": "pass"}, "pass"),
         (NO_FEED, {"changes": "fail"}, "pass"),
         (NO_FEED, {"progress": "fail"}, "fail"),
-        (NO_FEED, {"effects": "fail"}, "unknown"),
-        (NO_FEED, {"effects": "pass"}, "pass"),
         (STUCK, {"progress": "fail"}, "pass"),
     ],
 )
@@ -227,8 +226,8 @@ def test_killed_run_keeps_its_trials_unless_they_need_its_last_readings():
         )
 
     assert explore_killed(connected(RIGHT)).verdict == "pass"
-    assert explore_killed(RIGHT).tried == explore_killed(connected(traced(1, 1))).tried == 0
-    assert explore_killed(connected(traced(1, 2))).verdict == "fail"
+    assert explore_killed(RIGHT).tried == 0
+    assert explore_killed(STUCK).verdict == "fail"
     taken_back = explore_killed(connected(RIGHT.fault([ORDER])), counted=["trial 1"])
     assert (taken_back.verdict, taken_back.tried, taken_back.findings) == ("unknown", 1, [])
 
@@ -303,11 +302,25 @@ def test_gap_prevents_a_pass(run, options, text):
 
 @pytest.mark.parametrize(
     "run",
-    [with_cancel(), with_cancel(write("orders"), tables=["orders"]), with_cancel(too_large=["big"]), traced(1, 1)],
+    [
+        with_cancel(),
+        with_cancel(write("orders"), tables=["orders"]),
+        with_cancel(too_large=["big"]),
+        with_effects(1, 1),
+    ],
     ids=["a request writes nothing", "its write changes nothing", "nobody writes the large table", "only effects"],
 )
 def test_this_is_no_gap(run):
     assert explore(run).verdict == "pass"
+
+
+@pytest.mark.parametrize(
+    ("charges", "gap"), [([1, 0, 1], '"charge" only sometimes'), ([2, 2, 2], '"charge" happens more than once')]
+)
+def test_effect_that_is_lost_or_doubled_without_a_fault_prevents_a_pass(charges, gap):
+    result = explore(operation(lambda number: effects(1, charges[number])).fault(effects(1, charges[0])))
+    assert result.verdict == "unknown"
+    assert gap in result.why
 
 
 def test_commit_needs_one_trial_that_has_happened():
@@ -400,7 +413,7 @@ def test_all_that_was_not_compared_is_said():
     def rows(number):
         return [new("orders", id=number, total=5), key("queue", None, "job"), *[new("metrics")] * number]
 
-    others = [KnownRequest(name=CANCEL), KnownRequest(name="buy", has_outcomes=True)]
+    others = [KnownRequest(name=CANCEL), KnownRequest(name="buy")]
     beat = changed("beats", n=(1, 2))
     publish = message(dest="broker", label="publish news", commits=True, exchange=1)
     request = {"messages": [COMMIT, publish, message(label="LPUSH queue", writes=["queue"])]}
@@ -417,7 +430,6 @@ def test_all_that_was_not_compared_is_said():
         "Values that vary without a fault, such as IDs": ["orders.id"],
         "Requests without a change that could be compared": [CANCEL, "buy"],
         "Commits that name no table or key, apart from what follows from them": ["broker: publish news"],
-        "All but the effects, because there are several outcomes": ["buy"],
         "What the idle application changes too": ["beats"],
         "Redis keys that may be a queue": ["queue"],
         "Tables that are too large": ["big"],

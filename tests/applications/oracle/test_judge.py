@@ -7,12 +7,11 @@ import pytest
 
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, Sample, TracedId
+from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, Sample
 from chaosctl.applications.reference.rows import Redactor
 from tests.applications.oracle.recordings import (
     CANCEL,
     CONFLICT,
-    CONTRACT,
     CRASH,
     DELAY,
     EARLIER_ID,
@@ -28,12 +27,14 @@ from tests.applications.oracle.recordings import (
     call,
     changed,
     effect,
+    effects,
     gone,
     key,
     mail,
     message,
     new,
-    traced,
+    operation,
+    with_effects,
 )
 
 PAYMENT = new("payments", amount=5, state="paid", owner=OWN_ID)
@@ -242,7 +243,6 @@ FAULTS = {
     "changes that could not be read": (SHOP.fault([], unread="db is down"), "lost?: orders, payments"),
     "a fault that did not happen": (SHOP.fault([], missed="no such message"), "pass"),
     "a burst sends many requests": (SHOP.fault([PAYMENT] * 5, fault=RESET | {"burst": 5}), "pass"),
-    "several outcomes": (app([PAID], request={"has_outcomes": True}).fault([PAYMENT]), "pass"),
     "a crash of several services": (SHOP.fault([PAID], fault=CRASH | {"target": ["api", "db"]}), "lost: payments"),
 }
 
@@ -609,16 +609,20 @@ def in_doubt(*, is_proven):
 OTHER_SYMPTOMS = {
     "a branch in doubt hides half of the work": (SHOP.fault([PAID], in_doubt=in_doubt(is_proven=True)), "in doubt: db"),
     "a branch after a short wait": (SHOP.fault([], ERROR, in_doubt=in_doubt(is_proven=False)), "in doubt?: db"),
-    "all effects": (traced(1, 1), "pass"),
-    "an effect that may repeat": (traced(2, 1), "pass"),
-    "an effect that may not": (traced(1, 2), "doubled: charge"),
-    "a missing effect": (traced(1, 0), "lost: charge"),
-    "no effect after a success": (traced(0, 0), "lost: order, charge"),
-    "no effect after an error": (traced(0, 0, ERROR), "pass"),
-    "one effect after an error": (traced(1, 0, ERROR), "half done: charge"),
-    "the client has repeated it": (traced(2, 2, ERROR, OK), "pass"),
-    "the client may repeat it": (traced(2, 2, ERROR, OK, request=IDEMPOTENT), "doubled: charge"),
-    "an earlier request loses an effect": (traced(1, 0, is_earlier=True), "harms others: charge"),
+    "all effects": (with_effects(1, 1), "pass"),
+    "an effect that may repeat": (with_effects(2, 1), "pass"),
+    "an effect that may not": (with_effects(1, 2), "doubled: charge"),
+    "a missing effect": (with_effects(1, 0), "lost: charge"),
+    "no effect after a success": (with_effects(0, 0), "lost: charge, order"),
+    "an effect that only a fault causes": (operation(effects(1, 0)).fault(effects(1, 1)), "extra?: charge"),
+    "no effect after an error": (with_effects(0, 0, ERROR), "pass"),
+    "one effect after an error": (with_effects(1, 0, ERROR), "half done: charge"),
+    "the client has repeated it": (with_effects(2, 2, ERROR, OK), "pass"),
+    "the client may repeat it": (with_effects(2, 2, ERROR, OK, request=IDEMPOTENT), "doubled: charge"),
+    "an earlier request loses an effect": (
+        operation(effects(1, 1)).fault([*effects(1, 1), gone("charge", "effect", id=EARLIER_ID)]),
+        "harms others: charge",
+    ),
     "a stub is given up": (SHOP.fault([], ERROR, fault=HANG), "pass"),
     "a stub is awaited for ever": (SHOP.fault([], ERROR, fault=HANG, hung_s=30), "hangs: bank"),
     "no recovery": (SHOP.fault([PAID], outage=outage(is_proven=True)), "stuck"),
@@ -680,8 +684,8 @@ TITLES = {
     "a second call": "bank got 2 calls. Without a fault, it gets 1 call.",
     "a forbidden duplicate": '"receipt" happened twice. Without a fault, it happens once.',
     "an effect that may not": '"charge" happened twice.',
-    "a missing effect": '"order" happened without "charge".',
-    "no effect after a success": "An acknowledged POST /pay had no effect.",
+    "a missing effect": '"charge" did not happen. Without a fault, it happens once.',
+    "no effect after a success": "Acknowledged work is lost (charge, order).",
     "a stub is awaited for ever": "api still waited for bank after 30 s.",
     "an expiry a day later": "members.until is 31 days ahead. Without a fault, it is 30 days ahead.",
     "one number twice": "both got the same value. invoices.number is 7, 7. One after the other, it is 10, 20.",
@@ -779,10 +783,6 @@ def test_record_that_contradicts_itself_is_refused(run):
 
 ODD = {
     "a hang without a trigger": SHOP.fault([], fault={}, hung_s=1),
-    "effects without a contract": SHOP.fault([], traces=[TracedId(operation="other", id="a", counts={})]),
-    "a contract without its counts": app([PAID], contracts={PAY: CONTRACT}).fault(
-        [], traces=[TracedId(operation=PAY, id="a", counts={})]
-    ),
     "a race without its samples": SHOP.race([PAYMENT] * 9),
     "a request without samples": SHOP.fault([NOTE], requests=["POST /other"]),
     "braces in names": app([new("{0}", **{"{a": "}"})]).fault([new("{0}", **{"{a": "{"})]),

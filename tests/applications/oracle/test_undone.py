@@ -5,9 +5,9 @@ from dataclasses import replace as replace_fields
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.applications.records.trials import Answer, KnownEffect, KnownRequest
+from chaosctl.applications.records.trials import Answer, KnownRequest
 from chaosctl.applications.reference.rows import CALL_LABEL
-from tests.applications.oracle.recordings import CANCEL, CONFLICT, ERROR, OK, PAY, app, call, changed, effect, mail, new
+from tests.applications.oracle.recordings import CANCEL, CONFLICT, ERROR, OK, PAY, app, call, changed, mail, new
 from tests.applications.oracle.test_exploration import explore
 
 ACCEPTED = Answer(status="202")
@@ -213,21 +213,6 @@ def test_a_cancel_that_overtakes_the_worker_leaves_neither_charge_nor_refund(wor
     for rows in ([cancelled, work], [cancelled, undo], [cancelled, *serial[1:]], [BOOKED], [STARTED]):
         assert run.race(rows, race="together").judgement().ending in ("neither", "unclear")
     assert not run.race([cancelled, work], race="together").judgement().symptom.doubt
-
-
-def test_outcomes_apply_to_the_requests_of_a_scenario():
-    paid = [CHARGE, effect("charge"), ROOM]
-    refunded = [CHARGE, effect("charge"), REFUND, effect("refund")]
-    run = saga(
-        paid,
-        request={"outcome": "paid"},
-        effects=dict.fromkeys(["charge", "refund"], KnownEffect(tables=["bank"])),
-        outcomes={"paid": ["charge"], "refunded": ["charge", "refund"]},
-    )
-    assert run.fault(refunded, OK).verdict() == run.fault(refunded + paid, ERROR, OK).verdict() == "pass"
-    assert run.fault([*refunded, changed("wallets", frozen=(0, 5))], ERROR).judgement().ending == "neither"
-    assert run.fault([*refunded, ROOM], OK).verdict() == "not undone: hotels"
-    assert "fits no outcome" in run.fault(refunded[2:], ERROR).judgement().symptom.title
 
 
 def test_second_refund_fails_although_double_entries_cancel_out():

@@ -240,12 +240,6 @@ def test_race_holds_what_may_rely_on_an_earlier_read_or_lock(messages, labels):
     assert places(plan, "race (two-users), held") == labels[:2]
 
 
-@pytest.mark.parametrize("is_idempotent", [True, False])
-def test_request_with_several_outcomes_is_sent_twice_only_if_that_must_change_nothing(is_idempotent):
-    plan = plan_of(request(SELL, has_outcomes=True, is_idempotent=is_idempotent))
-    assert bool(places(plan, "race (twice), held")) == is_idempotent
-
-
 def test_race_on_a_shared_connection_falls_back_to_the_answer_of_the_read():
     race = next(trial for trial in plan_of(request(SELL)) if "race" in trial.fault)
     assert places([race.fallback], "race (twice), held") == ["answer to SELECT stock"]

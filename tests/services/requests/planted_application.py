@@ -4,7 +4,6 @@ The worker pays each order at the bank, and repeats that after an error. With RE
 order. The environment variable BUG plants one of these:
 
     twice           The bank charges again for a repeated payment.
-    refunds-twice   The bank refunds again for a repeated refund.
     stuck           The worker hangs after an error.
     drops           The worker skips the order after an error.
     exits           The worker exits instead of paying.
@@ -63,7 +62,7 @@ class Handler(BaseHTTPRequestHandler):
         self.answer({"order": key})
 
     def do_DELETE(self):
-        if self.path[1:] not in read_table("refunds") or BUG == "refunds-twice":
+        if self.path[1:] not in read_table("refunds"):
             insert("refunds", self.path[1:])
         self.answer({})
 

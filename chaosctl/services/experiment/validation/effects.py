@@ -153,6 +153,9 @@ def _check_effects(scope: Scope) -> None:
 def _check_outcomes(scope: Scope) -> None:
     """Check that each outcome lists known effects of one operation."""
     effects = scope.experiment.expect.effects
+    if scope.experiment.expect.outcomes and not scope.experiment.system.operations():
+        problem = "applies only to `operations` under load. Remove it: trials learn how a request may end."
+        scope.diagnostics.add(("expect", "outcomes"), problem, at_key=True)
     for name, effect_names in scope.experiment.expect.outcomes.items():
         path = ("expect", "outcomes", name)
         if unknown_names := [effect for effect in effect_names if effect not in effects]:
