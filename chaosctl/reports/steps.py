@@ -154,7 +154,7 @@ def untested_notes(recording: Recording) -> Iterator[str]:
 def _load_notes(recording: Recording) -> Iterator[str]:
     has_scenario = bool(events_of(recording, ScenarioLearned))
     for chosen in events_of(recording, RateChosen):
-        unit = "copies of the scenario" if has_scenario else "operations"
+        unit = "iterations of the scenario" if has_scenario else "operations"
         yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
     if has_scenario:
         yield "Not checked: the data and effects of the scenario. To find lost or doubled work, use `chaosctl explore`."

@@ -11,6 +11,7 @@ import json
 import re
 
 import pytest
+from msgspec import to_builtins
 from rich.console import Console
 
 from chaosctl.analysis.history.files.folder import write_json
@@ -33,6 +34,7 @@ from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import ASCII
 from chaosctl.reports.terminal import full
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.applications.oracle.recordings import trial_with
 from tests.reports.samples import HOSTILE_TEXT
 
 FAILED_VERDICT = {
@@ -104,7 +106,9 @@ def test_id_from_the_answer_belongs_to_the_same_request(request_id):
 
 
 def add_trial(run, messages, **fields):
-    trial = {"name": "f", "requests": ["order"], "key": "A", "messages": [row.id for row in messages]} | fields
+    trial = to_builtins(
+        trial_with(**{"name": "f", "requests": ["order"], "key": "A"} | fields, messages=[row.id for row in messages])
+    )
     return run.event(900, "runner", "trial_ended", role="runner", trial=trial)
 
 

@@ -25,7 +25,7 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow, MessageRow
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.records.trials import Sampled, Trial, TrialEnded, WarmedUp
+from chaosctl.applications.records.trials import ReferenceRunEnded, Trial, TrialEnded, WarmedUp
 from chaosctl.applications.reference.behavior import bare_name, is_like
 
 CLIENT = "client"
@@ -102,9 +102,9 @@ def trial_flow(recording: Recording, position: int, subjects: Sequence[str]) -> 
     if not 0 <= position < len(trials):
         return RequestFlow("", steps=[], faults=[])
     trial = trials[position]
-    wanted = set(trial.messages)
+    wanted = set(trial.observation.messages)
     messages = _join_rows(row for row in recording.messages() if row.id in wanted)
-    return _flow(recording, trial.key, messages, trial, set(map(bare_name, subjects)))
+    return _flow(recording, trial.injection.key, messages, trial, set(map(bare_name, subjects)))
 
 
 def first_request(recording: Recording, failed: CheckResult | None) -> RequestFlow | None:
@@ -269,7 +269,7 @@ class _Names:
 
     def __init__(self, recording: Recording, messages: Sequence[_Message], trial: Trial | None) -> None:
         self._services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
-        self._second_messages = set(trial.second_messages if trial else ())
+        self._second_messages = set(trial.injection.second_messages if trial else ())
         held = next((message.sent for message in messages if message.fault_occurrences), None)
         self._racing_service = self._program_of(held, recording) if held and self._second_messages else None
         self._statuses = dict(_statuses(recording, messages, trial)) if trial else {}
@@ -296,10 +296,10 @@ def _requests_in(messages: Sequence[_Message]) -> list[_Message]:
 
 def _statuses(recording: Recording, messages: Sequence[_Message], trial: Trial) -> Iterator[tuple[int, str]]:
     """Yield the ID and the label of each answer that a client got. A form may refuse with status 200."""
-    samples = [event.sample for event in events_of(recording, Sampled)]
+    reference_runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
     for position, (request, answer) in enumerate(zip(_requests_in(messages), trial.answers, strict=False)):
         name = trial.requests[position if trial.race else 0]
-        usual = [sample.answers[0] for sample in samples if sample.requests == [name]]
+        usual = [reference_run.answers[0] for reference_run in reference_runs if reference_run.requests == [name]]
         label = answer.status
         if usual and not (answer.is_error or answer.is_refusal or is_like(answer, usual)):
             label += f", not the usual {'answer' if label == usual[0].status else usual[0].status}"

@@ -15,7 +15,7 @@ from statistics import mean
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
-from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned, StepEnded
+from chaosctl.analysis.history.event_types.runner import IterationFailed, ScenarioLearned, StepEnded
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
@@ -99,9 +99,11 @@ def why_service_was_overloaded(recording: Recording) -> str | None:
             return f"{summary} ({error_text(failure)}). Remove the cause. {_rate_advice(recording)}"
 
     _, first_fault_ns = spans[0]
-    for copy in events_of(recording, CopyFailed):  # Under load, clients run copies of the user's scenario.
-        if copy.time < first_fault_ns:
-            return f"Under load, the scenario failed without any fault ({copy.why}). {_rate_advice(recording)}"
+    for iteration in events_of(
+        recording, IterationFailed
+    ):  # Under load, clients run iterations of the user's scenario.
+        if iteration.time < first_fault_ns:
+            return f"Under load, the scenario failed without any fault ({iteration.why}). {_rate_advice(recording)}"
     return None
 
 
@@ -137,6 +139,6 @@ def _rate_advice(recording: Recording) -> str:
     sent_per_s = len(workload_calls(recording)) * NS_PER_S / max(recording.info.end_ns, 1)
     requests_per_s = min(servable_per_s, sent_per_s / 2)
 
-    # With a scenario, the rate counts its copies, and each of them sends several requests.
-    requests_per_copy = next((learned.request_count for learned in events_of(recording, ScenarioLearned)), 1)
-    return f"Set workload.rate = {round_rate(requests_per_s / max(requests_per_copy, 1)):g}."
+    # With a scenario, the rate counts its iterations, and each of them sends several requests.
+    requests_per_iteration = next((learned.request_count for learned in events_of(recording, ScenarioLearned)), 1)
+    return f"Set workload.rate = {round_rate(requests_per_s / max(requests_per_iteration, 1)):g}."

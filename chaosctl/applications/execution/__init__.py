@@ -1,6 +1,9 @@
-"""Runs trials and records them. `applications/oracle/` judges them, and `applications/search/` chooses them.
+"""Runs trials on one instance of an application, and records them. Only this package touches a running program.
 
-`driver.py` names the module for each step of a trial. They build on `client.py`, which sends single requests,
-`playback.py`, which takes a copy of the scenario to the request under test, and `warm_up.py` and `samples.py`, which
-learn what that request does without a fault.
+Start reading at `trial.py`, which names the module for each phase of a trial. `driver.py` calls it, after `warm_up.py`
+has learned what each request does without a fault. All of them work through the `Harness`, which joins three parts:
+`client.py` sends single requests, `playback.py` takes the scenario to the request under test, and `changes.py` reads
+what the application has changed.
+
+Of the oracle, this package knows only `next_step`: wait, sample again, or done.
 """

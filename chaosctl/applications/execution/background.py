@@ -1,7 +1,7 @@
 """Learns what an application does by itself, such as a poll or the tick of a timer. That is no request's work.
 
 The test is always the same: send nothing, and see whether it happens anyway. The first watch is short, and misses slow
-timers. So a write without any request's ID is tested later, when it turns up in a sample or a trial.
+timers. So a write without any request's ID is tested later, when it turns up in a reference run or a trial.
 """
 
 from collections import Counter, defaultdict
@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from chaosctl.applications.execution.client import MessageKind
-from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Sampler
+from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import is_among
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -59,24 +59,24 @@ class Idle(NamedTuple):
 
 
 class Background:
-    """Tells the sampler's client which messages to overlook, and its judge which changes."""
+    """Tells the client which messages to overlook, and the reference behavior which changes."""
 
-    def __init__(self, sampler: Sampler) -> None:
+    def __init__(self, harness: Harness) -> None:
         self.polls: defaultdict[str, set[MessageKind]] = defaultdict(set)
         """The calls that each node has repeated during the first watch."""
         self._tested: set[MessageKind] = set()
         self._is_idle_at_once = False
-        self._sampler = sampler
-        self._client = sampler.client
-        self._clock = sampler.client.clock
-        self._warm_up = sampler.judge.warm_up
+        self._harness = harness
+        self._client = harness.client
+        self._clock = harness.client.clock
+        self._warm_up = harness.reference.warm_up
 
     async def watch_first(self) -> None:
         """Learn the polls and the fast timers, and how long work may pause. Raises RunError."""
-        sampler, client = self._sampler, self._client
+        harness, client = self._harness, self._client
         watch = await self._watch_after_work()
-        if sampler.watcher.error:
-            raise RunError(sampler.watcher.error)
+        if harness.watcher.error:
+            raise RunError(harness.watcher.error)
         self._learn(watch)
         calls = Counter((each.source, client.kind_of(each)) for each in watch.messages if not each.is_answer)
         for (node, kind), count in calls.items():
@@ -89,7 +89,7 @@ class Background:
         if not self._is_idle_at_once or any(nodes[1:] for nodes in self._client.system.replicas().values()):
             return None
         warm_up = self._warm_up
-        return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.polled, self._sampler.work_pause_ns)
+        return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.polled, self._harness.work_pause_ns)
 
     async def adopt(self, idle: Idle) -> bool:
         """Take what another instance has learned, and return True, if one round of its polls shows nothing else."""
@@ -97,7 +97,7 @@ class Background:
         watch = await self.watch_for(set(), idle.work_pause_ns)
         has_new_kind = not idle.kinds.issuperset(map(self._client.kind_of, watch.messages))
         has_new_table = not {each.table for each in watch.changes} <= {each.table for each in idle.changes}
-        if self._sampler.watcher.error or watch.has_work or has_new_kind or has_new_table:
+        if self._harness.watcher.error or watch.has_work or has_new_kind or has_new_table:
             return False
         self._client.background_kinds |= idle.kinds
         self._warm_up.idle_changes += idle.changes
@@ -107,8 +107,8 @@ class Background:
         return True
 
     def _learn_pause(self, least_ns: int) -> None:
-        self._sampler.work_pause_ns = max(MIN_WORK_PAUSE_NS, least_ns, round(PAUSE_FACTOR * self._work_pause_ns()))
-        self._warm_up.work_pause_s = self._sampler.work_pause_ns / NS_PER_S
+        self._harness.work_pause_ns = max(MIN_WORK_PAUSE_NS, least_ns, round(PAUSE_FACTOR * self._work_pause_ns()))
+        self._warm_up.work_pause_s = self._harness.work_pause_ns / NS_PER_S
 
     def possible_ticks(self, messages: list[LabelledMessage]) -> dict[MessageKind, set[str]]:
         """Return the unknown kinds of commits without a request's ID, with the tables, keys or stubs they write to."""
@@ -144,15 +144,15 @@ class Background:
 
     async def watch_for(self, kinds: set[MessageKind], timeout_ns: int) -> Watch:
         """Watch until each of these kinds has come, or else for the whole time."""
-        sampler, client = self._sampler, self._client
-        await sampler.watcher.begin(set())
+        harness, client = self._harness, self._client
+        await harness.watcher.begin(set())
         since_ns = self._clock.now_ns()
         if kinds:
             await client.wait_for_messages(since_ns, list(kinds), timeout_ns)
             await client.wait_for_quiet()
         else:
             await self._clock.sleep(timeout_ns)
-        changes = sampler.redactor.redact(await sampler.watcher.read())
+        changes = harness.redactor.redact(await harness.watcher.read())
         return Watch(client.messages_since(since_ns), changes)
 
     def learn_timers(self, watch: Watch, ticks: set[MessageKind], kinds_of_requests: set[MessageKind]) -> None:
@@ -176,7 +176,7 @@ class Background:
         """Return the first watch that has no late work of the requests so far."""
         services = self._client.system.services.values()
         has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
-        settle_ns = self._sampler.application.settle_ns  # A worker's task may be silent for that long.
+        settle_ns = self._harness.application.settle_ns  # A worker's task may be silent for that long.
         length_ns = max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
         await self._clock.sleep(MIN_WORK_PAUSE_NS)
         earlier_tables: set[str] | None = None
@@ -196,7 +196,7 @@ class Background:
         return watch
 
     async def _watch_after_draining(self, tables: set[str], length_ns: int) -> Watch:
-        """Work that falls into every sample and then ends would look like work that later requests have lost."""
+        """Work that falls into every reference run and then ends would look like work that later requests have lost."""
         calm_count = 0
         while True:
             watch = await self.watch_for(set(), length_ns)

@@ -6,7 +6,7 @@ any late work. What is left then is *in doubt*, and we roll it back, so that it 
 """
 
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.records.trials import InDoubt, Trial, WarmUp
+from chaosctl.applications.records.trials import InDoubt, WarmUp
 from chaosctl.services.requests.application import Application
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.services.servers.queries import BranchesQuery
@@ -44,19 +44,19 @@ class Branches:
         """Return those since `begin` that the application must end by itself."""
         return set() if self._are_ended_by_client() else await self._ask(BranchesQuery()) - self._earlier
 
-    async def wait(self, trial: Trial, known_causes: set[str]) -> None:
-        """Wait until they have ended. If they do not, note that in the trial."""
+    async def wait(self, known_causes: set[str]) -> InDoubt | None:
+        """Wait until the branches have ended, and return what is in doubt if they do not."""
         for _ in range(MAX_ROUNDS):
-            if trial.in_doubt or not (branches := await self.read()):
-                return
-            trial.in_doubt = await self._wait_for(branches, is_hasty=IN_DOUBT in known_causes)
-            if trial.in_doubt:
-                trial.is_cut_short = not trial.in_doubt.is_proven
+            if not (branches := await self.read()):
+                break
+            if in_doubt := await self._wait_for(branches, is_hasty=IN_DOUBT in known_causes):
                 known_causes.add(IN_DOUBT)
+                return in_doubt
+        return None
 
-    async def clean_up(self, trial: Trial) -> bool:
+    async def clean_up(self, in_doubt: InDoubt | None) -> bool:
         """Roll back what no program will end after this trial. Return whether that has worked."""
-        if not (trial.in_doubt or self._are_ended_by_client()):
+        if not (in_doubt or self._are_ended_by_client()):
             return True
         for _ in range(MAX_ROUNDS):
             await self._ask(BranchesQuery(roll_back=True))

@@ -84,7 +84,7 @@ class TrialClient:
         self.background_kinds: set[MessageKind] = set()
         """The kinds of messages that occur without requests, such as polls."""
         self.ids: set[str] = set()
-        """The IDs of all copies and operations so far."""
+        """The IDs of all iterations and operations so far."""
         self.label_patterns: list[str] = []
         """Labels with `*` in place of a part that differs for each request, such as a random word."""
         self.links: set[tuple[str, str]] = set()

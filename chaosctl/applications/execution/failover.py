@@ -14,8 +14,13 @@ request, whose write is held for a round of polls.
 import time
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.records.trials import Absence, Trial
+from chaosctl.applications.records.trials import (
+    Absence,
+    Trial,
+)
 from chaosctl.experiment.model import FaultTable, When
 from chaosctl.faults.link_faults import Delay, Reset
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -36,10 +41,12 @@ class Failover:
     replicas: Replicas
     schedule: Schedule
     known_causes: set[str]
+    absence: Absence | None
+    """Which replica was away, and for how long. A follow-up gets that of the trial before it."""
 
     def __post_init__(self) -> None:
-        self._sampler = self.replicas.sampler
-        self._client = self._sampler.client
+        self._harness = self.replicas.harness
+        self._client = self._harness.client
         self._clock = self._client.clock
         self._service = str(self.fault.target)
         self._nodes = self._client.system.replicas()[self._service]
@@ -73,10 +80,10 @@ class Failover:
 
     def end(self) -> None:
         """Bring the replica back, if it is away."""
-        if self._failure and self.trial.absence and self._failure.active_count:
+        if self._failure and self.absence and self._failure.active_count:
             self.schedule.end_hold(self._failure)
             self._back_ns = self._clock.now_ns()
-            self.trial.absence.length_s = (self._back_ns - self._failed_ns) / NS_PER_S
+            self.absence = replace(self.absence, length_s=(self._back_ns - self._failed_ns) / NS_PER_S)
 
     async def wait_for_return(self) -> None:
         """Wait for the replica and for the work that was held. All looks right until that has arrived."""
@@ -91,22 +98,22 @@ class Failover:
 
         if self._node:
             await self._client.wait_for_restarts()
-            left_ns = self._back_ns + self._sampler.application.settle_ns - self._clock.now_ns()
+            left_ns = self._back_ns + self._harness.application.settle_ns - self._clock.now_ns()
             await self._clock.wait_while(is_silent, timeout_ns=left_ns)
 
     async def _let_work_end(self) -> None:
-        quiet_ns = next(step.quiet_ns for step in self._sampler.steps() if step.name == self.trial.requests[0])
-        await self._clock.sleep(max(MIN_ROUND_NS, self._sampler.work_pause_ns, quiet_ns))
+        quiet_ns = next(step.quiet_ns for step in self._harness.steps() if step.name == self.trial.requests[0])
+        await self._clock.sleep(max(MIN_ROUND_NS, self._harness.work_pause_ns, quiet_ns))
         await self._client.wait_for_quiet(quiet_ns)
 
     async def _fail_standby(self, node: str) -> None:
         if self.fault.kind != "reset":
             self._fail(node)
         elif await self._leads_after_one_error(node):
-            self.trial.absence = Absence(node=node)
+            self.absence = Absence(node=node)
         else:
             self._fail(node)
-            await self._clock.sleep(self._sampler.application.settle_ns)  # A driver may hide errors for some seconds.
+            await self._clock.sleep(self._harness.application.settle_ns)  # A driver may hide errors for some seconds.
 
     async def _leads_after_one_error(self, node: str) -> bool:
         """Reset one of its polls. A false leader may exit at the next error, as in redbeat#208, and so hide its bug."""
@@ -126,7 +133,7 @@ class Failover:
     def _fail(self, node: str) -> None:
         self._node = node
         self._failed_ns = self._back_ns = self._clock.now_ns()
-        self.trial.absence = Absence(node=node)
+        self.absence = Absence(node=node)
         keys: dict[str, object] = {"when": None, "target": node}
         if self.fault.kind == "reset":  # Without its other servers, a false leader could do no harm.
             keys |= {"target": None, "source": node, "dest": self.replicas.lease_servers(self._service) or None}
@@ -134,8 +141,8 @@ class Failover:
 
     async def _wait_for_takeover(self, held: LabelledMessage) -> None:
         """Wait until another replica does the request's work, or polls as only the active one does."""
-        client, application, warm_up = self._client, self._sampler.application, self._sampler.judge.warm_up
-        assert self.trial.absence, "the replica has failed"
+        client, application, warm_up = self._client, self._harness.application, self._harness.reference.warm_up
+        assert self.absence, "the replica has failed"
         calls = {(each.source, each.dest, each.label) for each in warm_up.request(self.trial.requests[0]).messages}
         polls = self.replicas.active_polls[self._service]
 
@@ -152,9 +159,11 @@ class Failover:
         timeout_ns = application.timeout_ns if is_expected else application.settle_ns
         await self._clock.wait_while(lambda: first_sign_ns() is None, timeout_ns=timeout_ns)
         if sign_ns := first_sign_ns():
-            self.trial.absence.takeover_s = (sign_ns - held.time_ns) / NS_PER_S
+            self.absence = replace(self.absence, takeover_s=(sign_ns - held.time_ns) / NS_PER_S)
         else:
             self.known_causes.add(cause)
-            left_s = self._sampler.watcher.latest_time_s(warm_up.services[self._service].leases) - time.time()
+            left_s = self._harness.watcher.latest_time_s(warm_up.services[self._service].leases) - time.time()
             if left_s > 0:
-                self.trial.absence.lease_s = left_s + (self._clock.now_ns() - self._failed_ns) / NS_PER_S
+                self.absence = replace(
+                    self.absence, lease_s=left_s + (self._clock.now_ns() - self._failed_ns) / NS_PER_S
+                )

@@ -1,6 +1,7 @@
-"""Learns what requests do without a fault. The application itself thus gives the right answer for every trial.
+"""The test harness of one instance: brings the scenario to a request, and makes reference runs of that request.
 
-`warm_up.py` takes the first samples. Those of two requests in a row are taken when a trial first needs them.
+A reference run has no fault, so the application itself gives the right answer for every trial. `warm_up.py` makes the
+first ones. Those of two requests in a row are made when a trial first needs them.
 """
 
 import json
@@ -17,8 +18,8 @@ from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, Step
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
-from chaosctl.applications.oracle.judge import Judge
-from chaosctl.applications.records.trials import Answer, Change, Sample, Sampled, WarmUp
+from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, ReferenceRunEnded, WarmUp
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.rows import Redactor
 from chaosctl.experiment.model import Race
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -30,7 +31,7 @@ from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_MS
 
-SAMPLE_COUNT = 3
+REFERENCE_RUN_COUNT = 3
 
 MIN_WORK_PAUSE_NS = 500 * NS_PER_MS
 
@@ -38,8 +39,8 @@ AFTERMATH_NS = 200 * NS_PER_MS
 """Messages such as an ack follow the last write of a worker within this time."""
 
 
-class Observation(NamedTuple):
-    """A sample before it is recorded: with its secrets, and with its messages, including those of the background."""
+class ObservedRun(NamedTuple):
+    """A reference run before it is recorded: with its secrets, and with all messages, also of the background."""
 
     replies: list[Reply]
     changes: list[Change]
@@ -48,8 +49,8 @@ class Observation(NamedTuple):
     has_stages: bool = False
 
 
-class WaitingCopies(NamedTuple):
-    """New copies of a scenario. Each of the `requests`, one for each step, is about to be sent."""
+class WaitingIterations(NamedTuple):
+    """New iterations of a scenario. Each of the `requests`, one for each step, is about to be sent."""
 
     playbacks: list[Playback]
     steps: Sequence[Step]
@@ -58,7 +59,7 @@ class WaitingCopies(NamedTuple):
     @property
     def has_given_up(self) -> bool:
         """Whether a scenario has stopped waiting for an answer."""
-        return any(playback.copy and playback.copy.abandoned_request for playback in self.playbacks)
+        return any(playback.iteration and playback.iteration.abandoned_request for playback in self.playbacks)
 
     async def finish(self, replies: Sequence[Reply]) -> list[str] | None:
         """Let the scenarios go on with these replies. Return the last output of one that fails by itself, or None."""
@@ -68,14 +69,14 @@ class WaitingCopies(NamedTuple):
             step, request, reply = own[0]
             request.respond(reply.response)
             raced = own[-1] if own[-1][0] is not step else None
-            if not await playback.finish(after=step, raced=raced) and playback.copy:
-                return playback.copy.last_output()
+            if not await playback.finish(after=step, raced=raced) and playback.iteration:
+                return playback.iteration.last_output()
         return None
 
 
 @dataclass
-class Sampler:
-    """Takes the samples, and gives them to the `judge`. Scenarios serve their ports in `nursery`."""
+class Harness:
+    """What the warm-up and all trials share. It adds its runs to `reference`, and serves scenarios in `nursery`."""
 
     application: Application
     watcher: ChangeWatcher
@@ -88,9 +89,9 @@ class Sampler:
     def __post_init__(self) -> None:
         self._clock = self.client.clock
         experiment = self.application.experiment
-        self.judge = Judge(WarmUp(), experiment.expect.ignore)
+        self.reference = ReferenceBehavior(WarmUp(), experiment.expect.ignore)
         self.backlog = Backlog(self.application.queries, is_declared=bool(experiment.expect.pending))
-        self.branches = Branches(self.application, self.client, self.judge.warm_up)
+        self.branches = Branches(self.application, self.client, self.reference.warm_up)
         self.scenarios = [Scenario(operation) for operation in experiment.system.operations()]
         if experiment.workload.scenario:
             self.scenarios.append(Scenario(None))
@@ -103,8 +104,8 @@ class Sampler:
         return Playback(scenario, workload, self.client, self.nursery, hang_ns=self.application.timeout_ns)
 
     @asynccontextmanager
-    async def copies_at(self, steps: Sequence[Step], race: Race | None) -> AsyncIterator[WaitingCopies]:
-        """Bring new copies up to the first of one or two steps, and end them afterwards. Raises Diverged."""
+    async def iterations_at(self, steps: Sequence[Step], race: Race | None) -> AsyncIterator[WaitingIterations]:
+        """Bring new iterations up to the first of one or two steps, and end them afterwards. Raises Diverged."""
         first = min(steps, key=lambda step: step.number)
         donor = await self._donor(first, max(steps, key=lambda step: step.number))
         with ExitStack() as stack:
@@ -115,34 +116,36 @@ class Sampler:
                 requests = [
                     playbacks[0].requests.get(each) or _predicted(playbacks[0], first, each, donor) for each in steps
                 ]
-            yield WaitingCopies(playbacks, steps, requests)
+            yield WaitingIterations(playbacks, steps, requests)
 
     async def _donor(self, first: Step, later: Step) -> Transcript | None:
-        """Let another copy draw the free values of a request that is sent ahead of its time, if it has any."""
+        """Let another iteration draw the free values of a request that is sent ahead of its time, if it has any."""
         if later not in first.templates or not first.templates[later].needs_donor:
             return None
         with closing(self.start(later.scenario)) as playback:
             await playback.go_to(later)
             return playback.transcript()
 
-    # Taking samples.
+    # Taking reference runs.
 
     async def require(self, steps: Sequence[Step], race: Race | None) -> None:
-        """Take a sample of one step, or of two in a row, unless there is one. Raises Diverged."""
-        if not self.judge.samples_of([step.name for step in steps], race):
+        """Take a reference run of one step, or of two in a row, unless there is one. Raises Diverged."""
+        if not self.reference.runs_of([step.name for step in steps], race):
             await self.take(steps, race)
 
-    async def take(self, steps: Sequence[Step], race: Race | None) -> Observation:
-        """Take one more sample. Raises Diverged."""
-        observation = await self.observe_copy(steps, race)
-        self.add(self.sample_of(steps, race, observation))
+    async def take(self, steps: Sequence[Step], race: Race | None) -> ObservedRun:
+        """Take one more reference run. Raises Diverged."""
+        observation = await self.observe_iteration(steps, race)
+        self.add(self.redacted(steps, race, observation))
         return observation
 
-    async def observe_copy(self, steps: Sequence[Step], race: Race | None) -> Observation:
-        """Observe these steps of a new copy. Raises Diverged."""
-        for _ in range(SAMPLE_COUNT):  # An error may come from a dead connection that an earlier fault left in a pool.
-            async with self.copies_at(steps, race) as copies:
-                observation = await self.observe(steps, copies.requests)
+    async def observe_iteration(self, steps: Sequence[Step], race: Race | None) -> ObservedRun:
+        """Observe these steps of a new iteration. Raises Diverged."""
+        for _ in range(
+            REFERENCE_RUN_COUNT
+        ):  # An error may come from a dead connection that an earlier fault left in a pool.
+            async with self.iterations_at(steps, race) as iterations:
+                observation = await self.observe(steps, iterations.requests)
             if not any(reply.is_error for reply in observation.replies):
                 break
         first = observation.replies[0]
@@ -150,8 +153,8 @@ class Sampler:
             raise Diverged(f"{steps[0].name} got {first.status}", is_refusal=first.row.refused)
         return observation
 
-    def sample_of(self, steps: Sequence[Step], race: Race | None, observation: Observation) -> Sample:
-        return Sample(
+    def redacted(self, steps: Sequence[Step], race: Race | None, observation: ObservedRun) -> ReferenceRun:
+        return ReferenceRun(
             requests=[step.name for step in steps],
             race=race,
             answers=[self.answer_of(reply) for reply in observation.replies],
@@ -160,9 +163,9 @@ class Sampler:
             has_stages=observation.has_stages,
         )
 
-    def add(self, sample: Sample) -> None:
-        self.judge.samples.append(sample)
-        self.application.journal.event(Sampled, sample=sample)
+    def add(self, reference_run: ReferenceRun) -> None:
+        self.reference.runs.append(reference_run)
+        self.application.journal.event(ReferenceRunEnded, reference_run=reference_run)
 
     async def passes_scenario(
         self, steps: Sequence[Step], race: Race | None, *, is_overtaken: bool = False, held_ns: int = 0
@@ -173,16 +176,16 @@ class Sampler:
         """
         order = -1 if is_overtaken else 1
         with suppress(Diverged):
-            async with self.copies_at(steps, race) as copies:
+            async with self.iterations_at(steps, race) as iterations:
                 due_ns = self._clock.now_ns() + held_ns
-                observation = await self.observe(steps[::order], copies.requests[::order])
+                observation = await self.observe(steps[::order], iterations.requests[::order])
                 await self._clock.sleep_until(due_ns)
-                return await copies.finish(observation.replies[::order]) is None and not copies.has_given_up
+                return await iterations.finish(observation.replies[::order]) is None and not iterations.has_given_up
         return False
 
     async def observe(
         self, steps: Sequence[Step], requests: list[Request], *, answers_at_once: bool = False
-    ) -> Observation:
+    ) -> ObservedRun:
         """Send requests one after the other, to one replica after the other, and wait for the work of each."""
         await self.client.wait_for_quiet()
         await self.watcher.begin({request.key for request in requests})
@@ -198,12 +201,12 @@ class Sampler:
 
         first_changes = changes[0] if steps[0] is not steps[-1] else []
         messages = self.client.messages_since(since_ns)
-        return Observation(replies, changes[-1], first_changes, messages)
+        return ObservedRun(replies, changes[-1], first_changes, messages)
 
     async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int) -> None:
-        """Wait until one of the steps of a sample causes no more messages."""
+        """Wait until one of the steps of a reference run causes no more messages."""
         client = self.client
-        if step.quiet_ns and len(steps) == 1:  # An earlier sample has shown what to wait for.
+        if step.quiet_ns and len(steps) == 1:  # An earlier reference run has shown what to wait for.
             await client.wait_for_messages(sent_ns, step.work)
             await client.wait_for_quiet(step.quiet_ns)
             return
@@ -254,7 +257,7 @@ class Sampler:
 
 
 def _predicted(playback: Playback, first: Step, later: Step, donor: Transcript | None) -> Request:
-    """Return the request that a copy will send after the answer to its current one. Raises Diverged."""
+    """Return the request that an iteration will send after the answer to its current one. Raises Diverged."""
     if later not in first.templates:
         raise Diverged(f"{later.name} cannot be sent before the answer to {first.name}")
     try:

@@ -15,9 +15,15 @@ from itertools import dropwhile
 
 import trio
 
-from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Sampler
+from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
 from chaosctl.applications.execution.playback import Step
-from chaosctl.applications.records.trials import CLIENTS, KnownLock, Trial, UsualMessage
+from chaosctl.applications.records.trials import (
+    CLIENTS,
+    HoldResult,
+    KnownLock,
+    Trial,
+    UsualMessage,
+)
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.requests.relay import Reply
 from chaosctl.services.traffic.labels import BRANCH_ENDS, AnswerKind
@@ -30,22 +36,34 @@ EXPIRY_MARGIN_NS = NS_PER_S
 
 
 class Hold:
-    """The held message of one trial, which has begun at `since_ns`. It writes how the wait has ended to `trial`."""
+    """The held message of one trial, which has begun at `since_ns`."""
 
-    def __init__(self, trial: Trial, step: Step, sampler: Sampler, since_ns: int, replies: list[Reply]) -> None:
+    def __init__(self, trial: Trial, step: Step, harness: Harness, since_ns: int, replies: list[Reply]) -> None:
         self._replies = replies
         self.is_released = trio.Event()
         self._trial = trial
         self._step = step
-        self._sampler = sampler
+        self._harness = harness
         self._since_ns = since_ns
-        self._client = sampler.client
-        self._clock = sampler.client.clock
-        self._timeout_ns = sampler.application.timeout_ns
+        self._client = harness.client
+        self._clock = harness.client.clock
+        self._timeout_ns = harness.application.timeout_ns
         self._given_up_ns = 0
-        self._request = sampler.judge.warm_up.request(step.name)
+        self._held_s = self._hung_s = 0.0
+        self._not_outlasted = self._expired_lock = ""
+        self._has_stale_write = False
+        self._request = harness.reference.warm_up.request(step.name)
         self.patience_s = (self._timeout_ns + 4 * self._client.wait_limit_ns) / NS_PER_S if trial.until else 0
         """How much longer the clients of a race wait. Without an answer, a lost update would look like a failure."""
+
+    def result(self) -> HoldResult:
+        return HoldResult(
+            held_s=self._held_s,
+            hung_s=self._hung_s,
+            not_outlasted=self._not_outlasted,
+            expired_lock=self._expired_lock,
+            has_stale_write=self._has_stale_write,
+        )
 
     def messages(self) -> list[LabelledMessage]:
         """Return the message that the fault holds, and those that are held with it."""
@@ -63,7 +81,7 @@ class Hold:
 
     def release(self) -> None:
         for held in self.messages()[:1] if self._trial.until else ():
-            self._trial.held_s = round((self._clock.now_ns() - held.time_ns) / NS_PER_S, 1)
+            self._held_s = round((self._clock.now_ns() - held.time_ns) / NS_PER_S, 1)
         self.is_released.set()
 
     async def wait_for_answers(self) -> None:
@@ -79,7 +97,7 @@ class Hold:
 
         await self._clock.wait_while(is_unanswered, timeout_ns=client.wait_limit_ns)
         if calls and not self.messages()[0].is_delivered:
-            self._trial.not_outlasted = "its connection had ended, so it could not be delivered"
+            self._not_outlasted = "its connection had ended, so it could not be delivered"
 
     async def _wait_until(self, has_happened: Callable[[], bool], held: LabelledMessage) -> bool:
         # The margin lets a timer pass that is exactly as long as `recovery_timeout`.
@@ -95,7 +113,7 @@ class Hold:
         ):
             await client.wait_for_quiet()
         else:
-            self._trial.not_outlasted = f"no program ended a prepared branch within {self._timeout_ns // NS_PER_S} s"
+            self._not_outlasted = f"no program ended a prepared branch within {self._timeout_ns // NS_PER_S} s"
 
     # Races.
 
@@ -105,7 +123,7 @@ class Hold:
         if not (self._trial.until == "lock-expiry" and lock and messages):
             return
         if to_ns(lock.lasts_s) > self._timeout_ns + EXPIRY_MARGIN_NS:
-            self._trial.not_outlasted = f"{lock.name} lasts {lock.lasts_s:.0f} s, and was not outlasted"
+            self._not_outlasted = f"{lock.name} lasts {lock.lasts_s:.0f} s, and was not outlasted"
             return
         has_expired = trio.Event()
         # A late UPDATE would bring a row back to life. A key stays gone, and its connection is often the only one.
@@ -119,34 +137,35 @@ class Hold:
         with self._client.watching(hold_extension):
             await self._clock.sleep((to_ns(lock.lasts_s) or self._timeout_ns) + EXPIRY_MARGIN_NS)
         has_expired.set()
-        self._trial.expired_lock = lock.name
+        self._expired_lock = lock.name
 
     async def let_through(self, second: Step, sent_ns: int, is_answered: Callable[[], bool]) -> None:
         """With `until`, wait for all work of the second request. A careful program may rightly keep it waiting."""
         client, trial, lock = self._client, self._trial, self._request.lock
-        if not trial.until or trial.not_outlasted:
+        if not trial.until or self._not_outlasted:
             return
         await self._clock.wait_while(lambda: not is_answered(), timeout_ns=client.wait_limit_ns)
         await client.wait_for_messages(
-            sent_ns, second.background_work, client.wait_limit_ns + self._sampler.work_pause_ns
+            sent_ns, second.background_work, client.wait_limit_ns + self._harness.work_pause_ns
         )
         await client.wait_for_quiet(second.quiet_ns)
-        if trial.expired_lock and lock and not lock.lasts_s and client.missing_since(sent_ns, second.work):
-            trial.not_outlasted = f"{lock.name} kept a second request out for {self._timeout_ns // NS_PER_S} s"
-            trial.expired_lock = ""
+        if self._expired_lock and lock and not lock.lasts_s and client.missing_since(sent_ns, second.work):
+            self._not_outlasted = f"{lock.name} kept a second request out for {self._timeout_ns // NS_PER_S} s"
+            self._expired_lock = ""
 
-    def has_stale_write(self, later: list[LabelledMessage]) -> bool:
-        """Return whether all work from the held write on went as usual. The answer to a script does not show that."""
+    def look_for_stale_write(self, later: list[LabelledMessage]) -> None:
+        """Note whether all work from the held write on went as usual. The answer to a script does not show that."""
         lock = self._request.lock
-        if not (self._trial.expired_lock and lock and (work := self._work_under(lock))):
-            return False
+        if not (self._expired_lock and lock and (work := self._work_under(lock))):
+            return
         if any(each.label.startswith("script") or "()" in "".join(each.writes) for each in work):
-            return False
+            return
         kind_of = self._client.kind_of
         seen = set(map(kind_of, [*self.messages(), *later]))
         changes = [each for each in later if each.commits and not each.is_answer]
         is_taken_back = any(kind_of(each) not in self._step.commits for each in changes)
-        return not is_taken_back and all((each.source, each.dest, each.label) in seen for each in work)
+        is_complete = all((each.source, each.dest, each.label) in seen for each in work)
+        self._has_stale_write = is_complete and not is_taken_back
 
     def _work_under(self, lock: KnownLock) -> list[UsualMessage]:
         """Return the usual messages of the held write's transaction and of the later ones, but for the release."""
@@ -162,7 +181,7 @@ class Hold:
 
     async def _outlast_wait_for_answer(self, held: LabelledMessage) -> None:
         if not await self._wait_until(lambda: held.is_abandoned, held):
-            self._trial.hung_s = self._timeout_ns / NS_PER_S
+            self._hung_s = self._timeout_ns / NS_PER_S
 
     async def _outlast_call(self, held: LabelledMessage) -> None:
         client = self._client
@@ -176,9 +195,9 @@ class Hold:
             await self._clock.sleep(MIN_WORK_PAUSE_NS)
             await client.wait_for_quiet(max(MIN_WORK_PAUSE_NS, self._step.quiet_ns))
         elif not self._has_given_up():
-            self._trial.not_outlasted = f"{caller} did not give up on {callee} {within}"
+            self._not_outlasted = f"{caller} did not give up on {callee} {within}"
         elif not self._is_forgotten():
-            self._trial.not_outlasted = f"{caller} gave up, but sent {callee} no retry or compensation {within}"
+            self._not_outlasted = f"{caller} gave up, but sent {callee} no retry or compensation {within}"
 
     def _hold_retry(self, message: LabelledMessage, held: LabelledMessage) -> None:
         """A caller may retry for ever. So one gets through while there is still time for the rest."""
@@ -215,10 +234,10 @@ class Hold:
         """Return whether the caller has given up, and no recovery job is in sight that could find its work."""
         client = self._client
         written = {name for each in client.activity_since(self._since_ns) for name in each.writes}
-        if not (self._has_given_up() and written.isdisjoint(self._sampler.judge.warm_up.polled)):
+        if not (self._has_given_up() and written.isdisjoint(self._harness.reference.warm_up.polled)):
             self._given_up_ns = 0
             return False
         self._given_up_ns = self._given_up_ns or self._clock.now_ns()
         silence_ns = min(client.silence_ns(), self._clock.now_ns() - self._given_up_ns)
         # The warm-up misses a slow poll. It breaks this silence, if there is something that it could find.
-        return silence_ns > (2 * self._sampler.application.settle_ns if written else client.wait_limit_ns)
+        return silence_ns > (2 * self._harness.application.settle_ns if written else client.wait_limit_ns)

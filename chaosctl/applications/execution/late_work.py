@@ -1,6 +1,6 @@
-"""Waits until the work of a trial has ended. Late is not lost.
+"""Waits until the work of a trial has ended, so that work which is only late does not count as lost.
 
-There is one rule: read the changes and ask the judge again, until it is content and nothing is pending, or until
+There is one rule: read the changes and ask the oracle again, until it says "done" and nothing is pending, or until
 nothing has changed for long enough. Work is *pending* if a queue has grown, or a job is unfinished in a polled table.
 
     so far                          long enough
@@ -9,22 +9,29 @@ nothing has changed for long enough. Work is *pending* if a queue has grown, or 
     work is missing                 `expect.deadline`. Without one: `recovery_timeout` if the table is polled,
                                     and else the `settle` time
     a state is unfinished           the same, and `recovery_timeout` in any table: recovery may poll rarely
-    undone, with a new word         the `settle` time, or more in a polled table: "cancelling" may become "cancelled"
+    undone, with a new status       the `settle` time, or more in a polled table: "cancelling" may become "cancelled"
     wrong in another way            the `settle` time
 
 One bug often makes dozens of trials wait. So a search gives each cause that time only once.
 """
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import partial
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
-from chaosctl.applications.execution.harness import AFTERMATH_NS, Sampler
-from chaosctl.applications.execution.injection import Injection
-from chaosctl.applications.execution.more_references import UNSAMPLED_LEADER
-from chaosctl.applications.oracle.causes import suspect_of
-from chaosctl.applications.oracle.symptoms import Symptom
-from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.execution.attempts import Attempts
+from chaosctl.applications.execution.harness import AFTERMATH_NS, Harness
+from chaosctl.applications.oracle.next_step import Wait, next_step
+from chaosctl.applications.records.trials import (
+    Observation,
+    Outage,
+    Trial,
+    Waiting,
+)
+from chaosctl.runner.recovery import Recovery
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -32,133 +39,134 @@ UNDECLARED_SETTLE_FACTOR = 3
 """Without `[expect.pending]`, a program that works in the background gets this many times the `settle` time."""
 
 
+@dataclass
 class LateWork:
     """The wait of one trial. `known_causes` have had the whole time already, and this wait adds its own."""
 
-    def __init__(
-        self, injection: Injection, sampler: Sampler, known_causes: set[str], *, knows_one_leader: bool
-    ) -> None:
-        self._knows_one_leader = knows_one_leader
-        self._injection = injection
-        self._trial = injection.trial
-        self._sampler = sampler
-        self._known_causes = known_causes
-        self._cause = ""
-        self._clock = sampler.client.clock
-        self._expect = sampler.application.experiment.expect
-        self._is_async = any(step.is_async for step in injection.steps)
-        self._symptom: Symptom | None = None
-        self._new_words: list[tuple[str, str]] = []
-        self._retried_ns = self._clock.now_ns()
+    trial: Trial
+    attempts: Attempts
+    harness: Harness
+    known_causes: set[str]
+    knows_one_leader: bool
+    """Whether a single one of several replicas has done this work in all reference runs."""
 
-    async def wait(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait as a `Wait` of `Recovery`, which fails if missing work is still pending."""
-        trial = self._trial
-        self._known_causes.discard(self._cause)  # `Recovery` wants to wait longer.
+    def __post_init__(self) -> None:
+        self._clock = self.harness.client.clock
+        self._expect = self.harness.application.experiment.expect
+        self._is_async = any(step.is_async for step in self.attempts.steps)
+        self._retried_ns = self._clock.now_ns()
+        # What the last look has shown.
+        self._observation = Observation()
+        self._waiting = Waiting()
+        self._reason = Wait()
+        self._cause = ""
+
+    async def run(self, recovery: Recovery) -> tuple[Observation, Waiting]:
+        """Return the last reading, and how the wait has ended. `recovery` restarts programs that seem stuck."""
+        trial = self.trial
+        if trial.not_injected_reason or trial.fault.get("burst") or trial.hold.hung_s:  # No late work could matter.
+            await self.harness.client.wait_for_quiet(self.attempts.steps[0].quiet_ns)
+            return await self.attempts.read(), Waiting()
+
+        recovery.has_timed_out = False  # Each trial gets the whole examination.
+        unserved = await recovery.find_outage(self._wait, recovery.work_timeout_ns)
+        outage = None
+        if unserved and unserved[0].is_required:
+            outage = Outage(what=f"Until then, {unserved[0].error}.", did_restart_help=True, is_proven=True)
+        return self._observation, replace(self._waiting, outage=outage)
+
+    async def _wait(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Wait on behalf of `Recovery`, and report a failure to it if missing work is still pending."""
+        self.known_causes.discard(self._cause)  # In a further call, `Recovery` wants to wait longer.
         if not await wait_for_work(self._clock, partial(self._look, timeout_ns), limit_ns=2 * timeout_ns):
             return []
-        self._known_causes.add(self._cause)
-        if self._is_work_missing and trial.pending and not trial.is_cut_short:
-            return [UnservedOperation("The application", "a request completely", trial.pending)]
+        self.known_causes.add(self._cause)
+        if self._reason.is_work_missing and self._waiting.pending and not self._waiting.is_cut_short:
+            return [UnservedOperation("The application", "a request completely", self._waiting.pending)]
         return []
 
-    @property
-    def _is_work_missing(self) -> bool:
-        return self._symptom is not None and self._symptom.may_heal
-
     async def _look(self, timeout_ns: int) -> Unfinished | None:
-        """Read the trial's changes, and note what is wrong or pending."""
-        sampler, trial = self._sampler, self._trial
+        """Read the trial's changes. Return None if the wait is over, and else how long they may stay as they are."""
+        harness = self.harness
         await self._retry_if_due()
-        await sampler.client.wait_for_quiet(max(step.quiet_ns for step in self._injection.steps))
-        await sampler.branches.wait(trial, self._known_causes)
-        backlog = await sampler.backlog.read()  # First: work that ends between two queries then shows in one.
-        self._symptom = symptom = await self._injection.read()
-        backlog |= dict.fromkeys([] if self._expect.pending else sampler.judge.unfinished_jobs(trial, symptom), 1)
-        trial.pending = trial.unread or next(self._signs_of_pending_work(backlog), "")
-        self._new_words = sampler.judge.new_words(trial)
-        if trial.in_doubt or not (symptom or trial.pending or self._new_words):
-            return None
-        if self._may_differ_by_leader():
-            trial.missed = UNSAMPLED_LEADER
-            return None
+        await harness.client.wait_for_quiet(max(step.quiet_ns for step in self.attempts.steps))
+        in_doubt = self._waiting.in_doubt or await harness.branches.wait(self.known_causes)
+        backlog = await harness.backlog.read()  # First: work that ends between two queries then shows in one.
+        self._observation = await self.attempts.read()
 
-        self._cause = f"{suspect_of(trial, symptom, sampler.judge.warm_up).cause}, " if symptom else ""
-        if self._new_words and (symptom is None or symptom.is_question):  # Many endings share these words.
-            self._cause = f"{self._new_words}, "
-        self._cause += ", ".join(backlog)
-        trial.is_cut_short = self._cause in self._known_causes
-        return Unfinished(self._patience_ns(timeout_ns), self._state())
+        so_far = replace(self.trial, observation=self._observation, waiting=replace(self._waiting, in_doubt=in_doubt))
+        step = next_step(so_far, harness.reference, may_wait=True)
+        self._reason = step if isinstance(step, Wait) else Wait()  # The oracle does not see the backlog.
+        if not self._expect.pending:
+            backlog |= dict.fromkeys(self._reason.unfinished_jobs, 1)
+        pending = self._observation.read_error or next(self._signs_of_pending_work(backlog), "")
+
+        is_over = bool(in_doubt) or not (self._reason.cause or pending)
+        lacks_reference = not is_over and self._may_differ_by_leader()
+        if is_over or lacks_reference:
+            self._waiting = replace(so_far.waiting, pending=pending, lacks_reference_for_leader=lacks_reference)
+            return None
+        self._cause = ", ".join([self._reason.cause, *backlog])
+        self._waiting = Waiting(pending=pending, is_cut_short=self._cause in self.known_causes)
+        return Unfinished(self._patience_ns(timeout_ns), self.attempts.lasting_changes())
 
     def _may_differ_by_leader(self) -> bool:
-        """A job that names another replica looks unfinished for ever. The trial is repeated after such a sample."""
-        injection, trial = self._injection, self._trial
-        if not self._knows_one_leader or trial.race or trial.is_follow_up:
+        """Return whether a new leader may have done all work. A job that names it would look unfinished for ever."""
+        if not self.knows_one_leader or self.trial.race or self.trial.is_follow_up:
             return False
-        differs = self._new_words or (self._is_work_missing and self._symptom and self._symptom.differences)
-        return bool(differs) and not self._sampler.client.missing_since(injection.since_ns, injection.steps[0].work)
+        missing_work = self.harness.client.missing_since(self.attempts.since_ns, self.attempts.steps[0].work)
+        return self._reason.may_depend_on_leader and not missing_work
 
     async def _retry_if_due(self) -> None:
         """Send a failed request again once per second, because a lock may have expired."""
-        if self._symptom and self._injection.may_retry and self._clock.now_ns() - self._retried_ns >= NS_PER_S:
+        is_due = self._clock.now_ns() - self._retried_ns >= NS_PER_S
+        if is_due and self._reason.looks_wrong and self.attempts.may_retry:
             self._retried_ns = self._clock.now_ns()
-            await self._injection.retry()
-
-    def _state(self) -> object:
-        changes = self._sampler.judge.scope(self._trial.requests).own(self._trial.changes)
-        return [change for change in changes if not change.expires]
+            await self.attempts.retry(self.trial)
 
     def _patience_ns(self, timeout_ns: int) -> int:
         """Return what is long enough, by the table above."""
-        if self._trial.is_cut_short:
-            return self._sampler.work_pause_ns + AFTERMATH_NS if self._is_async else AFTERMATH_NS
-        if self._is_work_missing and self._expect.deadline:
+        if self._waiting.is_cut_short:
+            return self.harness.work_pause_ns + AFTERMATH_NS if self._is_async else AFTERMATH_NS
+        if self._reason.is_work_missing and self._expect.deadline:
             return to_ns(self._expect.deadline)
-        if self._trial.pending and (self._symptom or self._expect.pending):
+        if self._waiting.pending and (self._reason.looks_wrong or self._expect.pending):
             return timeout_ns
         return self._idle_patience_ns(timeout_ns)
 
     def _idle_patience_ns(self, timeout_ns: int) -> int:
-        settle_ns = self._sampler.application.settle_ns
+        settle_ns = self.harness.application.settle_ns
         if self._expect.pending:
             return settle_ns
-        if not self._is_work_missing:
-            return UNDECLARED_SETTLE_FACTOR * settle_ns if self._may_word_be_replaced() else settle_ns
-        if self._may_be_swept() or self._may_word_be_replaced() or self._sampler.judge.is_unfinished(self._trial):
+        if not self._reason.is_work_missing:
+            return UNDECLARED_SETTLE_FACTOR * settle_ns if self._reason.expects_timer else settle_ns
+        if self._reason.expects_timer:
             return timeout_ns
-        has_background = self._is_async or self._sampler.judge.warm_up.polls
+        has_background = self._is_async or self.harness.reference.warm_up.polls
         return UNDECLARED_SETTLE_FACTOR * settle_ns if has_background else settle_ns
 
-    def _may_word_be_replaced(self) -> bool:
-        return any(is_among(table, self._sampler.judge.warm_up.polled) for table, _word in self._new_words)
-
-    def _may_be_swept(self) -> bool:
-        """A sweeper may finish what a request has left, although that request never needs it without a fault."""
-        tables = self._symptom.subjects if self._symptom and not self._trial.race else []
-        return any(is_among(table, self._sampler.judge.warm_up.polled) for table in tables)
-
     def _signs_of_pending_work(self, backlog: dict[str, float]) -> Iterator[str]:
-        if self._is_work_missing and self._expect.deadline:
+        if self._reason.is_work_missing and self._expect.deadline:
             return  # After the deadline, work is lost even if it is pending.
         if backlog:
             yield "work is pending ({})".format(", ".join(f"{size:g} in {name}" for name, size in backlog.items()))
-        if self._is_work_missing and (leases := self._leases_of_dead_leader()):
+        if self._reason.is_work_missing and (leases := self._leases_of_dead_leader()):
             yield f"the lease in {', '.join(leases)} may not have expired"
-        if self._is_work_missing and self._is_async and not self._expect.pending:
+        if self._reason.is_work_missing and self._is_async and not self._expect.pending:
             yield from (f"chaosctl cannot see what is pending in {name}" for name in self._unreadable_services())
 
     def _leases_of_dead_leader(self) -> list[str]:
-        """A replica that restarts must wait for its own old lease, like any other."""
-        absence, fault = self._trial.absence, self._trial.fault
+        """Return the leases of a crashed leader without a successor. After its restart, it waits for them too."""
+        absence, fault = self.trial.injection.absence, self.trial.fault
         if not absence or absence.takeover_s is not None or fault["kind"] != "crash" or fault.get("standby"):
             return []
-        program = self._sampler.judge.warm_up.services[fault["target"]]
+        program = self.harness.reference.warm_up.services[fault["target"]]
         return program.leases if program.has_standby else []
 
     def _unreadable_services(self) -> list[str]:
         """Return those to which the requests commit. A program with a database or a broker keeps its work there."""
-        warm_up = self._sampler.judge.warm_up
+        warm_up = self.harness.reference.warm_up
         readable = {name for name, service in warm_up.services.items() if service.is_readable}
         readable |= {caller for caller, callee in warm_up.links if callee in readable}
-        used = [kind.dest for step in self._injection.steps for kind in step.commits if kind.is_request]
+        used = [kind.dest for step in self.attempts.steps for kind in step.commits if kind.is_request]
         return [name for name in used if name not in readable and warm_up.role_of(name) != "stub"]

@@ -7,8 +7,8 @@ Locks are written in many ways: SET with PX, SETNX and EXPIRE, a script, a row w
     api -> db: UPDATE accounts      writes other data,
     api -> redis: DEL lock:*        and writes the first thing again
 
-If the traffic has that shape, one more sample reads the data before each write in the middle. The key or row is a lock
-if it has a time then, and is given back in the end.
+If the traffic has that shape, one more reference run reads the data before each write in the middle. The key or row is
+a lock if it has a time then, and is given back in the end.
 """
 
 import time
@@ -20,7 +20,7 @@ from typing import NamedTuple
 import trio
 
 from chaosctl.applications.execution.changes import FLEETING_S
-from chaosctl.applications.execution.harness import Sampler
+from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.playback import Step
 from chaosctl.applications.records.trials import Cell, Change, KnownLock, KnownRequest, UsualMessage, WarmUp
 from chaosctl.applications.reference.behavior import is_among
@@ -52,13 +52,13 @@ class _Reading(NamedTuple):
 
 
 async def find_lock(
-    sampler: Sampler, step: Step, request: KnownRequest, messages: list[UsualMessage]
+    harness: Harness, step: Step, request: KnownRequest, messages: list[UsualMessage]
 ) -> KnownLock | None:
     """`messages` include those after the answer, where a lock may be released. Raises Diverged."""
-    writes = list(_enclosed_writes(messages, _queues(request, sampler.judge.warm_up)))[:MAX_READINGS]
+    writes = list(_enclosed_writes(messages, _queues(request, harness.reference.warm_up)))[:MAX_READINGS]
     if not writes:
         return None
-    readings, end = await _read_before(writes, step, sampler)
+    readings, end = await _read_before(writes, step, harness)
     locks = {number: _lock_among(writes[number].around, readings[number], end) for number in sorted(readings)}
     if not (lock := next(filter(None, locks.values()), None)):
         return None
@@ -104,9 +104,9 @@ def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator
             committed |= written[call.exchange] - queues
 
 
-async def _read_before(writes: list[_Write], step: Step, sampler: Sampler) -> tuple[dict[int, _Reading], _Reading]:
+async def _read_before(writes: list[_Write], step: Step, harness: Harness) -> tuple[dict[int, _Reading], _Reading]:
     """Send the request once. Return a reading for each write by its position, and one from the end."""
-    client, watcher = sampler.client, sampler.watcher
+    client, watcher = harness.client, harness.watcher
     places = [(each.source, each.dest, each.label, each.nth) for each, _, _ in writes]
     readings: dict[int, _Reading] = {}
     written_s: dict[str, float] = {}
@@ -126,10 +126,10 @@ async def _read_before(writes: list[_Write], step: Step, sampler: Sampler) -> tu
                 message.hold = partial(read, message, places.index(place), dict(written_s))
             written_s.update(dict.fromkeys(map(client.name_of, message.writes), time.time()))
 
-    async with sampler.copies_at([step], None) as copies:
+    async with harness.iterations_at([step], None) as iterations:
         await client.wait_for_quiet()
         with client.watching(hold):
-            observation = await sampler.observe([step], copies.requests)
+            observation = await harness.observe([step], iterations.requests)
     return readings, _Reading(observation.changes, watcher.new_times_s(), time.time(), written_s)
 
 
@@ -166,11 +166,11 @@ def _tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[tuple[st
     for row in rows:
         is_near = row.table in guarded or is_among(row.table, [lock.name])
         for path, (_old, new) in row.cells.items():
-            if row.step_at(path) == 1 and (is_near or _copies(new, row, end.changes)):
+            if row.step_at(path) == 1 and (is_near or _iterations(new, row, end.changes)):
                 yield row.table, path
-                yield from _copies(new, row, [each for each in rows if each.table in guarded])
+                yield from _iterations(new, row, [each for each in rows if each.table in guarded])
 
 
-def _copies(number: Cell, counter: Change, rows: list[Change]) -> list[tuple[str, str]]:
+def _iterations(number: Cell, counter: Change, rows: list[Change]) -> list[tuple[str, str]]:
     others = (row for row in rows if row.table != counter.table)
     return [(row.table, path) for row in others for path, (_old, new) in row.cells.items() if new == number]

@@ -1,148 +1,248 @@
-"""Takes more samples after a trial. They may show that a value varies anyway, or that the fault has done lasting harm.
+"""Adds reference runs after a trial, because three of them cannot show all that happens without a fault.
 
-the sample is like the earlier ones     it counts
-it differs                              it is a suspect. The programs are restarted, and a new series is taken.
-the next one differs too                the trial keeps that as its `later_sample`
+What looks wrong in a trial may have one of four harmless reasons, and each has a test here:
 
-A row may name the replica that wrote it, or its fencing token. That varies only with the leader. So at the first
-difference in the work of such a program, one sample is taken while new replicas take over.
+    a new leader    A row names the replica that wrote it. So one run is made while other replicas take over.
+    a slow timer    The warm-up has missed it. So the idle application is watched again.
+    chance          A value varies now and then. So the same requests are sent a few more times.
+    a restart       A program writes whenever it starts. So it is crashed without any request.
+
+But the fault may have done lasting harm, which must not become the reference. So after a run that differs from the
+earlier ones, the programs are restarted, and a new *series* of reference runs begins. If two runs in a row differed,
+the trial keeps the second as its `later_run`.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
+from chaosctl.applications.execution.background import Background
 from chaosctl.applications.execution.client import MessageKind
-from chaosctl.applications.execution.harness import SAMPLE_COUNT, Observation, Sampler
+from chaosctl.applications.execution.harness import (
+    REFERENCE_RUN_COUNT,
+    Harness,
+    ObservedRun,
+)
 from chaosctl.applications.execution.playback import Diverged, Step
+from chaosctl.applications.execution.recovery import RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.records.trials import Sample, Trial
+from chaosctl.applications.oracle.next_step import Done, SampleAgain, next_step
+from chaosctl.applications.records.trials import (
+    Injection,
+    ReferenceRun,
+    RestartObserved,
+    Trial,
+    WarmedUp,
+)
 from chaosctl.applications.reference.comparison import by_kind
-from chaosctl.experiment.model import Race
+from chaosctl.experiment.model import FaultTable, Race
+from chaosctl.experiment.values import Range
+from chaosctl.faults.schedule import Schedule
 
 SERIES_LENGTH = 5
-
-UNSAMPLED_LEADER = "no sample had shown what another replica writes"
 
 Order = tuple[Sequence[Step], Race | None]
 """One request, or two in a row for a race."""
 
 
-@dataclass
-class Resampler:
-    """`renew_programs` restarts the programs, and waits until they work."""
+def serial_orders(steps: Sequence[Step], race: Race | None) -> list[Order]:
+    """Return the ways to send two requests one after the other, whose reference runs a trial of these steps needs."""
+    if race == "together":
+        earlier, later = sorted(steps, key=lambda step: step.number)
+        return [([earlier, later], race), ([later, earlier], race)]
+    # An idempotent request must end like once, but only two in a row show which answers a race may get.
+    if steps[0].is_idempotent and not race:
+        return []
+    return [([steps[0], steps[0]], race or "twice")]
 
-    sampler: Sampler
+
+@dataclass
+class MoreReferences:
+    """Serves all trials of one instance."""
+
+    harness: Harness
+    background: Background
     replicas: Replicas
-    renew_programs: Callable[[], Awaitable[None]]
+    health: RecoveryCheck
+    schedule: Schedule
     _taken_over: set[tuple[str, Step]] = field(default_factory=set)
 
     def knows_one_leader(self, step: Step) -> bool:
-        """Return whether a single one of several replicas has done a step's work in all samples."""
+        """Return whether a single one of several replicas has done a step's work in all reference runs."""
         programs = self.replicas.first_active.keys() & {each.source for each in step.background_work}
         return any((program, step) not in self._taken_over for program in programs)
 
-    async def rule_out_takeovers(self, trial: Trial, steps: Sequence[Step]) -> bool:
-        """Learn what differs under a new leader, if that could explain a trial. Return whether replicas restarted."""
-        count = len(self._taken_over)
-        is_settled = not (trial.outage or trial.in_doubt or trial.missed)
-        differs = is_settled and any(each.differences for each in self.sampler.judge.judge(trial).symptoms)
-        if differs or trial.missed == UNSAMPLED_LEADER:
-            await self._sample_takeovers(steps)
-        return len(self._taken_over) > count
+    async def after(
+        self, trial: Trial, fault: FaultTable, steps: Sequence[Step], advice: SampleAgain | Done
+    ) -> ReferenceRun | None:
+        """Test each harmless reason while the oracle's `advice` is to sample again. Return the trial's `later_run`."""
+        reference = self.harness.reference
+        is_compared = not (trial.not_injected_reason or trial.outage or trial.in_doubt)
+        if (is_compared and _has_other_rows(advice)) or trial.waiting.lacks_reference_for_leader:
+            await self._observe_takeovers(steps)
+            advice = next_step(trial, reference)
+        if isinstance(advice, SampleAgain) and not self.health.is_broken:
+            await self._observe_timers(advice.tables)
+            advice = next_step(trial, reference)
+        if not is_compared or self.health.is_broken:
+            return None
 
-    async def after(self, trial: Trial, steps: Sequence[Step], pairs: Sequence[Order]) -> None:
-        """Sample the steps of a trial again if that could change its verdict. `pairs` are their serial orders."""
-        judge = self.sampler.judge
-        symptoms = judge.judge(trial).symptoms
-        differs = any(each.differences or each.subjects == ["answers"] for each in symptoms)
-        alone: list[Order] = [] if trial.race else [(steps, None)]
+        later_run = await self._repeat_requests(trial, steps, advice)
+        if self._is_first_crash(fault) and _has_other_rows(next_step(replace(trial, later_run=later_run), reference)):
+            await self._observe_restart(fault)
+        return later_run
+
+    # Timers and restarts.
+
+    async def _observe_timers(self, wrong_tables: Sequence[str]) -> None:
+        """Test whether a slow timer writes to these tables, and record the warm-up again with the result."""
+        if ticks := self.background.untested_ticks(list(wrong_tables)):
+            await self.health.renew_programs()
+            self.health.say("watching the idle application for timers")
+            await self.background.test_ticks(ticks)
+            self.harness.application.journal.event(WarmedUp, warm_up=self.harness.reference.warm_up)
+
+    def _is_first_crash(self, fault: FaultTable) -> bool:
+        """Return whether a fault crashes a program whose restart has not been observed yet."""
+        reference, target = self.harness.reference, str(fault.target)
+        is_program = reference.warm_up.role_of(target) in ("api", "worker")
+        return fault.kind == "crash" and is_program and target not in reference.restarts
+
+    async def _observe_restart(self, crash: FaultTable) -> None:
+        """Learn what a program writes whenever it starts."""
+        harness, client, program = self.harness, self.harness.client, str(crash.target)
+        await client.wait_for_quiet()
+        await harness.watcher.begin(set())
+        keys = {"when": None, "name": f"crash of {program}, idle", "restart_after": crash.length() or Range(0, 0)}
+        self.schedule.add(await self.replicas.aimed_at_one(crash.model_copy(update=keys)))
+        await client.clock.wait_while(self.schedule.is_busy)
+        await client.wait_for_restarts()
+        await client.clock.sleep(harness.work_pause_ns)
+        changes = harness.redactor.redact(await harness.watcher.read())
+        harness.reference.restarts[program] = changes
+        client.journal.event(RestartObserved, service=program, changes=changes)
+
+    # Chance, and lasting harm.
+
+    async def _repeat_requests(
+        self, trial: Trial, steps: Sequence[Step], advice: SampleAgain | Done
+    ) -> ReferenceRun | None:
+        """Send the trial's requests again without a fault. Return a run that shows lasting harm, if one does."""
+        later_run = None
         with suppress(Diverged):  # The probes of the next trial deal with that.
-            if [each.kind for each in symptoms] == ["other trait"]:  # Only single requests teach traits.
-                await self._add_samples(trial, (steps[:1], None), SERIES_LENGTH)
-            elif differs and not trial.is_cut_short:
-                for order in [*alone, *pairs] if len(trial.answers) > 1 else alone:
-                    await self._add_samples(trial, order, SAMPLE_COUNT if order[1] else SERIES_LENGTH)
-            elif trial.has_broken_something and (differs or not self._has_shown_health(trial)):
-                await self._add_samples(trial, (steps, None), 0)
+            for order, wanted in self._orders_to_repeat(trial, steps, advice):
+                if await self._add_usual_runs(order, wanted):
+                    continue
+                if not (later_run or trial.waiting.pending):  # Pending work of the trial could explain the difference.
+                    second = await self._take(order)
+                    later_run = None if self._is_usual(second) else second
+                await self._begin_series(order)
+        return later_run
+
+    def _orders_to_repeat(
+        self, trial: Trial, steps: Sequence[Step], advice: SampleAgain | Done
+    ) -> Iterator[tuple[Order, int]]:
+        """Yield what to send, and how many reference runs of it are wanted in all."""
+        differs_in = advice.differs_in if isinstance(advice, SampleAgain) else None
+        if differs_in == "traits":  # They are learned only from single requests.
+            yield (steps[:1], None), SERIES_LENGTH
+        elif differs_in and not trial.is_cut_short:
+            if not trial.race:
+                yield (steps, None), SERIES_LENGTH
+            if len(trial.answers) > 1:
+                for order in serial_orders(steps, trial.race):
+                    yield order, REFERENCE_RUN_COUNT
+        elif trial.has_broken_something and (differs_in or not self._has_shown_health(trial)):
+            yield (steps, None), 0  # One run is enough to look for lasting harm.
 
     def _has_shown_health(self, trial: Trial) -> bool:
         """Return whether the fault was a restart or a failover of a program, or a retry has done the work after it."""
-        judge = self.sampler.judge
-        is_restart = judge.warm_up.role_of(str(trial.fault.get("target"))) in ("api", "worker")
+        reference = self.harness.reference
+        is_restart = reference.warm_up.role_of(str(trial.fault.get("target"))) in ("api", "worker")
         is_retried = len(trial.answers) > 1 and not trial.fault.get("burst")
-        return is_restart or (is_retried and not judge.has_failed(trial.requests[0], trial.answers[-1]))
+        return is_restart or (is_retried and not reference.has_failed(trial.requests[0], trial.answers[-1]))
 
-    async def _add_samples(self, trial: Trial, order: Order, wanted: int) -> None:
-        """Take at least one sample, and up to the `wanted` number."""
-        judge = self.sampler.judge
-        count = len(judge.samples_of([step.name for step in order[0]], order[1]))
+    async def _add_usual_runs(self, order: Order, wanted: int) -> bool:
+        """Add at least one reference run, and up to the `wanted` number. Return False at the first that differs."""
+        steps, race = order
+        count = len(self.harness.reference.runs_of([step.name for step in steps], race))
         for _ in range(max(1, wanted - count)):
-            sample = await self._take(order)
-            if not judge.is_usual(sample):
-                await self._begin_series(trial, order)
-                return
-            self.sampler.add(sample)
+            run = await self._take(order)
+            if not self._is_usual(run):
+                return False
+            self.harness.add(run)
+        return True
 
-    async def _begin_series(self, trial: Trial, order: Order) -> None:
-        if not (trial.later_sample or trial.pending):  # Work of the trial may have fallen into the sample.
-            second = await self._take(order)
-            trial.later_sample = None if self.sampler.judge.is_usual(second) else second
-        await self._sample_takeovers(order[0])
-        await self.renew_programs()
+    def _is_usual(self, run: ReferenceRun) -> bool:
+        """Return whether the oracle would be done with a trial that has nothing but this run after it."""
+        reference = self.harness.reference
+        injection = Injection(reference_run_count=len(reference.runs))
+        trial = Trial(name="", requests=run.requests, race=run.race, injection=injection, later_run=run)
+        return isinstance(next_step(trial, reference), Done)
+
+    async def _begin_series(self, order: Order) -> None:
+        await self._observe_takeovers(order[0])
+        await self.health.renew_programs()
         for number in range(SERIES_LENGTH):
-            sample = await self._take(order)
-            sample.begins_series = number == 0
-            self.sampler.add(sample)
+            self.harness.add(replace(await self._take(order), begins_series=number == 0))
 
-    async def _sample_takeovers(self, steps: Sequence[Step]) -> None:
-        """An election may also fall into a request that gives the program no work. Any other then shows its writes."""
+    async def _take(self, order: Order) -> ReferenceRun:
+        return self.harness.redacted(*order, await self.harness.observe_iteration(*order))
+
+    # New leaders.
+
+    async def _observe_takeovers(self, steps: Sequence[Step]) -> None:
+        """Observe a takeover of each program. If these steps give it no work, another step shows what it writes."""
         for program in self.replicas.first_active:
-            jobs = [step for step in self.sampler.steps() if program in {each.source for each in step.background_work}]
+            jobs = [step for step in self.harness.steps() if program in {each.source for each in step.background_work}]
             for step in [each for each in jobs if each in steps] or jobs[:1]:
                 if (program, step) not in self._taken_over:
                     self._taken_over.add((program, step))
+                    self.health.last_fault = None  # The replicas that met it are restarted.
                     with suppress(Diverged):
-                        await self._sample_takeover(program, step)
+                        await self._observe_takeover(program, step)
 
-    async def _sample_takeover(self, program: str, step: Step) -> None:
-        """Restart the idle replicas. The one that did the first samples stays down until another has done the work."""
-        sampler, client = self.sampler, self.sampler.client
+    async def _observe_takeover(self, program: str, step: Step) -> None:
+        """Restart the idle replicas. The one that led in the warm-up stays down until another has done the work."""
+        harness, client = self.harness, self.harness.client
         first, nodes = self.replicas.first_active[program], client.system.replicas()[program]
         others = [node for node in nodes if node != first]
-        async with sampler.copies_at([step], None) as copies:
-            await client.wait_for_quiet(sampler.work_pause_ns)
-            await sampler.watcher.begin({copies.requests[0].key})
+        async with harness.iterations_at([step], None) as iterations:
+            await client.wait_for_quiet(harness.work_pause_ns)
+            await harness.watcher.begin({iterations.requests[0].key})
             client.journal.event(ProgramsRestarted, nodes=nodes)
             for node in nodes:
                 client.members.kill(node)
             await client.restart(others)
             since_ns = client.clock.now_ns()
-            reply = await client.send(copies.requests[0], nodes.index(others[0]))
-            await client.wait_for_messages(since_ns, step.work, sampler.application.timeout_ns)
+            reply = await client.send(iterations.requests[0], nodes.index(others[0]))
+            await client.wait_for_messages(since_ns, step.work, harness.application.timeout_ns)
             await client.wait_for_quiet(step.quiet_ns)
-            observation = Observation([reply], await sampler.watcher.read(), [], client.activity_since(since_ns))
+            observation = ObservedRun([reply], await harness.watcher.read(), [], client.activity_since(since_ns))
             await client.restart([first])
-        sample = sampler.sample_of([step], None, observation)
+        reference_run = harness.redacted([step], None, observation)
         if client.missing_since(since_ns, step.work):
-            await self.renew_programs()
-        elif reply.status == step.status and self._is_done_once(step, sample, observation):
-            self.replicas.learn_election(program, sample)
-            sampler.add(sample)
+            await self.health.renew_programs()
+        elif reply.status == step.status and self._is_done_once(step, reference_run, observation):
+            self.replicas.learn_election(program, reference_run)
+            harness.add(reference_run)
 
-    def _is_done_once(self, step: Step, sample: Sample, observation: Observation) -> bool:
-        """A new leader that skips or repeats work has a bug, and must not teach that."""
-        judge = self.sampler.judge
-        scope = judge.scope([step.name])
-        usual, found = (by_kind(scope.own(each.changes)) for each in (judge.samples_of([step.name])[0], sample))
-        if scope.of_others(sample.changes) or any(len(found[kind]) != len(rows) for kind, rows in usual.items()):
+    def _is_done_once(self, step: Step, reference_run: ReferenceRun, observation: ObservedRun) -> bool:
+        """Return whether a new leader has done the work once. If it skips or repeats work, it is no reference."""
+        reference = self.harness.reference
+        scope = reference.scope([step.name])
+        usual, found = (by_kind(scope.own(each.changes)) for each in (reference.runs_of([step.name])[0], reference_run))
+        if scope.of_others(reference_run.changes) or any(len(found[kind]) != len(rows) for kind, rows in usual.items()):
             return False
-        writes = [each for each in judge.warm_up.request(step.name).messages if each.writes]
+        writes = [each for each in reference.warm_up.request(step.name).messages if each.writes]
         expected = Counter(MessageKind(each.source, each.dest, each.label) for each in writes)
-        sent = Counter(map(self.sampler.client.kind_of, observation.messages))
+        sent = Counter(map(self.harness.client.kind_of, observation.messages))
         return all(sent[kind] == count for kind, count in expected.items())
 
-    async def _take(self, order: Order) -> Sample:
-        return self.sampler.sample_of(*order, await self.sampler.observe_copy(*order))
+
+def _has_other_rows(advice: SampleAgain | Done) -> bool:
+    return isinstance(advice, SampleAgain) and advice.differs_in in ("rows", "traits")

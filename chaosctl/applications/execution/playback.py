@@ -1,7 +1,7 @@
-"""Takes one run of the scenario, a *copy*, up to the request under test, and afterwards to its end.
+"""Takes one run of the scenario, an *iteration*, up to the request under test, and afterwards to its end.
 
-A *step* is a request that every copy sends. Other reads, such as further polls, are passed on at once. An operation of
-the file is a scenario with one step and no command.
+A *step* is a request that every iteration sends. Other reads, such as further polls, are passed on at once. An
+operation of the file is a scenario with one step and no command.
 """
 
 from contextlib import suppress
@@ -17,7 +17,7 @@ from chaosctl.applications.execution.prediction import Template, Transcript, Unp
 from chaosctl.experiment.model import WorkloadTable
 from chaosctl.faults.network.labelled import common_label, has_label
 from chaosctl.services.requests.relay import Reply
-from chaosctl.services.requests.scenario import MAX_REQUESTS, Copy, Request
+from chaosctl.services.requests.scenario import MAX_REQUESTS, Iteration, Request
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 TOGETHER_NS = 30 * NS_PER_MS
@@ -33,7 +33,7 @@ class Step:
     scenario: "Scenario"
     label: str
     number: int
-    """Its place in the first copy."""
+    """Its place in the first iteration."""
     group: int
     """The same for requests that the scenario sends at the same time."""
     is_safe: bool
@@ -43,7 +43,7 @@ class Step:
     status: str = ""
     """Of its answer without a fault."""
     first_writes: set[str] = field(default_factory=set)
-    """The tables and keys that were written while the first copy waited for its answer."""
+    """The tables and keys that were written while the first iteration waited for its answer."""
     commits: list[MessageKind] = field(default_factory=list)
     """The lasting changes that it usually asks for or gets confirmed, in their order."""
     work: list[MessageKind] = field(default_factory=list)
@@ -51,7 +51,7 @@ class Step:
     background_work: list[MessageKind] = field(default_factory=list)
     """The part of that work which is done after its answer, or in a worker."""
     outage_status: int = 0
-    """A status such as 429 or 503, if it always gets that in copies that pass."""
+    """A status such as 429 or 503, if it always gets that in iterations that pass."""
     quiet_ns: int = 0
     """The silence after which it is over, once that work is done."""
     templates: dict["Step", Template] = field(default_factory=dict)
@@ -86,7 +86,7 @@ class Scenario:
 
 
 class Diverged(Exception):
-    """A copy did not go as the scenario does without faults. The text says how.
+    """An iteration did not go as the scenario does without faults. The text says how.
 
     A healthy application may do that too if it is late with its work, or refuses a request because it has sold out.
     """
@@ -98,7 +98,7 @@ class Diverged(Exception):
 
 
 class Playback:
-    """One copy of a scenario. `hang_ns` is how long it may be silent. The caller must `close` it."""
+    """One iteration of a scenario. `hang_ns` is how long it may be silent. The caller must `close` it."""
 
     def __init__(
         self, scenario: Scenario, workload: WorkloadTable, client: TrialClient, nursery: trio.Nursery, hang_ns: int
@@ -113,13 +113,13 @@ class Playback:
         self._client = client
         self._hang_ns = hang_ns
         self._request_count = 0
-        self.copy = None if scenario.operation else Copy(workload, nursery, client.tunnel, client.relay.guard)
-        self.id = self.copy.id if self.copy else str(uuid4())
+        self.iteration = None if scenario.operation else Iteration(workload, nursery, client.tunnel, client.relay.guard)
+        self.id = self.iteration.id if self.iteration else str(uuid4())
         client.ids.add(self.id)
 
     def close(self) -> None:
-        if self.copy:
-            self.copy.close()
+        if self.iteration:
+            self.iteration.close()
 
     def transcript(self) -> Transcript:
         exchanges = {step.number: (each.http, each.response) for step, each in self.requests.items() if each.http}
@@ -168,20 +168,20 @@ class Playback:
                 elif request:
                     await self.pass_on(request, step)
             await self.pass_on_the_rest()
-        if self.copy is None or (raced and raced[0] not in self.requests):
+        if self.iteration is None or (raced and raced[0] not in self.requests):
             return True
         return (
-            self.copy.exit_status == 0
+            self.iteration.exit_status == 0
             or self.has_met_error
-            or self.copy.has_lost_websocket
-            or bool(self.copy.abandoned_request)
+            or self.iteration.has_lost_websocket
+            or bool(self.iteration.abandoned_request)
         )
 
     async def pass_on_the_rest(self) -> list[Request]:
         """Pass on whatever comes until the scenario ends, and return that. Raises Diverged if it hangs."""
         rest = []
-        while self.copy and await self._has_request(self.copy):
-            rest.append(self.copy.requests.popleft())
+        while self.iteration and await self._has_request(self.iteration):
+            rest.append(self.iteration.requests.popleft())
             await self.pass_on(rest[-1], None)
         return rest
 
@@ -206,31 +206,31 @@ class Playback:
         return reply
 
     async def take(self, step: Step) -> Request | None:
-        """Return the request of the next step, or None if the copy does not send it. Raises Diverged if it hangs."""
-        if self.copy is None:
+        """Return the request of the next step, or None if it is not sent. Raises Diverged if the scenario hangs."""
+        if self.iteration is None:
             return self.requests.setdefault(step, self._operation())
-        copy, steps = self.copy, self._scenario.steps
+        iteration, steps = self.iteration, self._scenario.steps
         group = [each for each in steps[steps.index(step) :] if each.group == step.group]
         next_reads = list(takewhile(lambda each: each.is_safe, steps[steps.index(step) :]))
-        while step not in self.requests and await self._has_request(copy):
-            if any(self._fits(request, each) for request in copy.requests for each in group):
+        while step not in self.requests and await self._has_request(iteration):
+            if any(self._fits(request, each) for request in iteration.requests for each in group):
                 await self._client.clock.wait_while(
-                    lambda: len(copy.requests) < len(group), timeout_ns=self._client.wait_limit_ns
+                    lambda: len(iteration.requests) < len(group), timeout_ns=self._client.wait_limit_ns
                 )
-                self._assign(group, copy)
+                self._assign(group, iteration)
                 break
-            extra = next((request for request in copy.requests if request.is_safe), None)
+            extra = next((request for request in iteration.requests if request.is_safe), None)
             if extra is None or any(self._fits(extra, each) for each in next_reads):
                 break
-            copy.requests.remove(extra)
+            iteration.requests.remove(extra)
             await self.pass_on(extra, None)
         return self.requests.get(step)
 
-    def _assign(self, group: list[Step], copy: Copy) -> None:
+    def _assign(self, group: list[Step], iteration: Iteration) -> None:
         for step in group:
-            fitting = (request for request in _in_fixed_order(copy) if self._fits(request, step))
+            fitting = (request for request in _in_fixed_order(iteration) if self._fits(request, step))
             if step not in self.requests and (request := next(fitting, None)):
-                copy.requests.remove(request)
+                iteration.requests.remove(request)
                 self.requests[step] = request
                 request.expected = step.expected_statuses
                 if not has_label(request.name, step.label):
@@ -246,36 +246,36 @@ class Playback:
         name = self._scenario.operation or ""
         return Request(name, self.id, is_idempotent=bool(self._client.system.operations()[name].retries))
 
-    async def _has_request(self, copy: Copy) -> bool:
-        """Wait for a request or the end of the copy. Raises Diverged if neither comes."""
+    async def _has_request(self, iteration: Iteration) -> bool:
+        """Wait for a request or the end of the iteration. Raises Diverged if neither comes."""
         await self._client.clock.wait_while(
-            lambda: not copy.requests and copy.exit_status is None, timeout_ns=self._hang_ns
+            lambda: not iteration.requests and iteration.exit_status is None, timeout_ns=self._hang_ns
         )
-        if not copy.requests and copy.exit_status is None:
+        if not iteration.requests and iteration.exit_status is None:
             raise Diverged(f"it sent no request for {self._hang_ns / NS_PER_S:g} s, and did not end")
-        return bool(copy.requests)
+        return bool(iteration.requests)
 
     async def _next_group(self, *, is_first: bool) -> list[Request]:
         """Return the requests that come next at the same time. A fixed wait would split them on a busy machine."""
-        copy, clock = self.copy, self._client.clock
-        if copy is None:
+        iteration, clock = self.iteration, self._client.clock
+        if iteration is None:
             return [self._operation()] if is_first else []
-        if not await self._has_request(copy):
+        if not await self._has_request(iteration):
             return []
-        busy_ns, count = clock.now_ns(), len(copy.requests)
+        busy_ns, count = clock.now_ns(), len(iteration.requests)
 
         def may_send_more() -> bool:
             nonlocal busy_ns, count
-            if copy.is_busy() or len(copy.requests) > count:
-                busy_ns, count = clock.now_ns(), len(copy.requests)
+            if iteration.is_busy() or len(iteration.requests) > count:
+                busy_ns, count = clock.now_ns(), len(iteration.requests)
             return clock.now_ns() - busy_ns < TOGETHER_NS
 
         await clock.wait_while(may_send_more, timeout_ns=MAX_TOGETHER_NS)
-        requests = _in_fixed_order(copy)
-        copy.requests.clear()
+        requests = _in_fixed_order(iteration)
+        iteration.requests.clear()
         return requests
 
 
-def _in_fixed_order(copy: Copy) -> list[Request]:
-    """Return the waiting requests in an order that is the same for every copy."""
-    return sorted(copy.requests, key=lambda each: (each.name, each.http and (each.http.target, each.http.body)))
+def _in_fixed_order(iteration: Iteration) -> list[Request]:
+    """Return the waiting requests in an order that is the same for every iteration."""
+    return sorted(iteration.requests, key=lambda each: (each.name, each.http and (each.http.target, each.http.body)))

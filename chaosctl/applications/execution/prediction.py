@@ -1,11 +1,12 @@
 """Makes a later request of a scenario, so that it can be sent before an earlier one is answered.
 
-It is the request of another copy, with this copy's values put in. `learn` finds their places in a few whole copies:
+It is the request of another iteration, with this iteration's values put in. `learn` finds their places in a few whole
+iterations:
 
     POST /orders/17/notes   {"by": "Ann Lee"}       After "orders/" comes the "id" in the answer to step 0.
     POST /orders/18/notes   {"by": "Dr. Bo Chan"}   The name is in no earlier message, so the test draws it freely.
 
-Only the test knows the form of what it draws, such as a valid IBAN or a time before another. So a new copy, the
+Only the test knows the form of what it draws, such as a valid IBAN or a time before another. So a new iteration, the
 *donor*, runs up to that request, which the application never gets. Hexadecimal digits and UUIDs need no donor.
 
 If a value comes from an answer that has not come yet, the two requests cannot overlap for a real client either.
@@ -54,11 +55,11 @@ _ENCODINGS: tuple[Callable[[str], str], ...] = (
 )
 
 _Column = list[str]
-"""One text for each copy."""
+"""One text for each iteration."""
 
 
 class Transcript(NamedTuple):
-    """What a copy has sent and got so far, by the number of the step."""
+    """What an iteration has sent and got so far, by the number of the step."""
 
     id: str
     exchanges: Mapping[int, tuple[RelayedRequest, Response | None]]
@@ -83,11 +84,11 @@ class _Place(NamedTuple):
     encode: Callable[[str], str]
     context: str
     is_certain: bool
-    """False if the copies may have had that value there by chance."""
+    """False if the iterations may have had that value there by chance."""
 
 
 class Template(NamedTuple):
-    """How to make the request of step `later`. `texts` are those of the whole copies, with a mark in each place."""
+    """How to make the request of step `later`. `texts` are those of the whole iterations, with a mark in each place."""
 
     later: int
     places: list[_Place]
@@ -116,7 +117,7 @@ def learn(transcripts: Sequence[Transcript], step: int, later: int) -> Template:
 
 
 def predict(template: Template, transcript: Transcript, donor: Transcript | None) -> RelayedRequest:
-    """Return the request for a copy that has got as far as the earlier step. Raises Unpredictable."""
+    """Return the request for an iteration that has got as far as the earlier step. Raises Unpredictable."""
     text = _donated(template, donor) if donor else _with_new_tokens(template.texts)
     values = _values_before(transcript, template.later)
     for number, place in enumerate(template.places):
@@ -130,7 +131,7 @@ def predict(template: Template, transcript: Transcript, donor: Transcript | None
 
 
 def _varying(tables: list[dict[_Source, str]]) -> dict[_Source, _Column]:
-    """Return all that differs between the copies, the longest first."""
+    """Return all that differs between the iterations, the longest first."""
     # Of equal values the latest: two counters may run side by side for a while.
     columns = {source: [table.get(source, "") for table in tables] for source in reversed(tables[0])}
     varying = [(source, values) for source, values in columns.items() if all(values) and len(set(values)) > 1]

@@ -1,6 +1,6 @@
-"""Tests after a trial that the application works again, so that the next trial does not get the blame.
+"""Sends the probes with which `recovery.py` tests that the application works again.
 
-A probe is a whole copy of the scenario up to some step, with no fault. It passes if each step gets its usual answer and
+A probe is an iteration of the scenario up to some step, with no fault. It passes if each step gets its usual answer and
 causes its usual work. Each replica gets one, because only the replica that met the fault may be stuck.
 """
 
@@ -9,39 +9,41 @@ from collections.abc import Callable
 from contextlib import closing
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
-from chaosctl.applications.execution.harness import Sampler
+from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.playback import Diverged, Step
-from chaosctl.applications.oracle.judge import Judge
 from chaosctl.applications.records.trials import Outage, Trial
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.workloads.clients import BACKOFF_NS
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 
 
-def needs_probes(trial: Trial, judge: Judge) -> bool:
+def needs_probes(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: bool) -> bool:
     """Return whether a trial may have left a program stuck, and has not shown the opposite."""
     if trial.is_failover and not trial.race:  # Its follow-up is a probe.
-        return bool(judge.judge(trial).symptom)
+        return looks_wrong
     if not trial.has_broken_something:
         return any(answer.is_error for answer in trial.answers)
-    hits_worker = any(judge.warm_up.role_of(name) == "worker" for name in _services_hit(trial))
-    return not _has_retry_worked(trial, judge) or hits_worker or _crashes_server(trial, judge)
+    hits_worker = any(reference.warm_up.role_of(name) == "worker" for name in _services_hit(trial))
+    if hits_worker or _crashes_server(trial, reference):
+        return True
+    return not _has_retry_worked(trial, reference, looks_wrong=looks_wrong)
 
 
 class Probes:
-    """The probes after one trial. `say` tells the user about a long wait."""
+    """The probes after one trial, or of all requests if `trial` is None. `say` tells the user about a long wait."""
 
-    def __init__(self, sampler: Sampler, trial: Trial, say: Callable[[str], None]) -> None:
-        self._sampler = sampler
-        self._client = sampler.client
-        self._clock = sampler.client.clock
+    def __init__(self, harness: Harness, trial: Trial | None, say: Callable[[str], None]) -> None:
+        self._harness = harness
+        self._client = harness.client
+        self._clock = harness.client.clock
         self._say = say
         # A scenario is probed up to the trial's request, and further until each program that was hit has done visible
         # work. A crash of a server concerns them all.
-        steps = [step for step in sampler.steps() if step.commits or not step.is_safe]
-        if not (trial.missed or _crashes_server(trial, sampler.judge)):
+        steps = [step for step in harness.steps() if step.commits or not step.is_safe]
+        if trial and not (trial.not_injected_reason or _crashes_server(trial, harness.reference)):
             users = [[step for step in steps if _has_work_of(step, name)] for name in _services_hit(trial)]
-            needed = [step for step in sampler.steps() if step.name in trial.requests]
+            needed = [step for step in harness.steps() if step.name in trial.requests]
             needed += [each[0] for each in users if each and set(each).isdisjoint(needed)]
             steps = sorted(needed, key=lambda step: step.number)
         self._last_steps = {step.scenario: step for step in steps}.values()
@@ -77,7 +79,7 @@ class Probes:
 
     async def let_backlog_drain(self) -> None:
         """Wait for the work of earlier probes while it shrinks. It would count as a change of the next trial."""
-        backlog = self._sampler.backlog
+        backlog = self._harness.backlog
         least = math.inf
 
         async def look() -> Unfinished | None:
@@ -86,7 +88,7 @@ class Probes:
             return Unfinished(self._client.wait_limit_ns, least) if least else None
 
         await wait_for_work(self._clock, look)
-        await self._client.wait_for_quiet(self._sampler.work_pause_ns)
+        await self._client.wait_for_quiet(self._harness.work_pause_ns)
         await backlog.reset()
 
     async def _send_round(self, work_timeout_ns: int) -> list[UnservedOperation]:
@@ -104,22 +106,22 @@ class Probes:
         return unserved
 
     async def _probe(self, step: Step, replica: int, work_timeout_ns: int) -> None:
-        with closing(self._sampler.start(step.scenario)) as playback:
+        with closing(self._harness.start(step.scenario)) as playback:
             request = await playback.go_to(step, work_timeout_ns=work_timeout_ns)
             reply = await playback.pass_on(request, step, replica, work_timeout_ns=work_timeout_ns)
-        if self._sampler.judge.has_failed(step.name, self._sampler.answer_of(reply)):
+        if self._harness.reference.has_failed(step.name, self._harness.answer_of(reply)):
             raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)
 
 
-def _has_retry_worked(trial: Trial, judge: Judge) -> bool:
+def _has_retry_worked(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: bool) -> bool:
     """Return whether a retry has passed through each program that serves the request."""
-    apis = [service for service in judge.warm_up.services.values() if service.role == "api"]
+    apis = [service for service in reference.warm_up.services.values() if service.role == "api"]
     if trial.race or len(trial.answers) < 2 or any(api.replicas > 1 for api in apis):
         return False
     last = trial.answers[-1]
     # With several programs, only the finished work shows that.
-    is_whole = len(apis) == 1 or not (last.is_refusal or judge.judge(trial).symptom)
-    return is_whole and not judge.has_failed(trial.requests[0], last)
+    is_whole = len(apis) == 1 or not (last.is_refusal or looks_wrong)
+    return is_whole and not reference.has_failed(trial.requests[0], last)
 
 
 def _services_hit(trial: Trial) -> set[str]:
@@ -127,8 +129,8 @@ def _services_hit(trial: Trial) -> set[str]:
     return {str(table[key]) for table in tables for key in ("target", "from", "to") if key in table}
 
 
-def _crashes_server(trial: Trial, judge: Judge) -> bool:
-    return judge.warm_up.role_of(str(trial.fault.get("target"))) == "server"
+def _crashes_server(trial: Trial, reference: ReferenceBehavior) -> bool:
+    return reference.warm_up.role_of(str(trial.fault.get("target"))) == "server"
 
 
 def _has_work_of(step: Step, service: str) -> bool:

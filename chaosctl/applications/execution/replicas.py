@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from chaosctl.applications.execution.client import MessageKind
-from chaosctl.applications.execution.harness import Sampler
-from chaosctl.applications.records.trials import Sample, Trial, WarmedUp
+from chaosctl.applications.execution.harness import Harness
+from chaosctl.applications.records.trials import ReferenceRun, Trial, WarmedUp
 from chaosctl.applications.reference.behavior import is_among
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -21,7 +21,7 @@ from chaosctl.services.traffic.labels import asked_label
 class Replicas:
     """`polls` are the calls that each node repeats while it is healthy."""
 
-    sampler: Sampler
+    harness: Harness
     polls: Mapping[str, set[MessageKind]]
 
     def __post_init__(self) -> None:
@@ -35,14 +35,14 @@ class Replicas:
     @property
     def _programs(self) -> dict[str, list[str]]:
         """The nodes of each program that has several."""
-        role_of, services = self.sampler.judge.warm_up.role_of, self.sampler.client.system.replicas()
+        role_of, services = self.harness.reference.warm_up.role_of, self.harness.client.system.replicas()
         return {name: nodes for name, nodes in services.items() if nodes[1:] and role_of(name) in ("api", "worker")}
 
     # Leaders and leases.
 
     def learn(self) -> None:
         """Add to the warm-up what its messages show about each program with replicas."""
-        messages = self.sampler.client.messages_since(0)
+        messages = self.harness.client.messages_since(0)
         for name, nodes in self._programs.items():
             calls = [each for each in messages if each.source in nodes and not each.is_answer]
             self._learn_roles(name, calls)
@@ -50,8 +50,8 @@ class Replicas:
 
     def _learn_roles(self, name: str, calls: list[LabelledMessage]) -> None:
         """One of several equal consumers may get all jobs too. But only a leader polls in another way than the rest."""
-        client = self.sampler.client
-        jobs = {kind for step in self.sampler.steps() for kind in step.background_work}
+        client = self.harness.client
+        jobs = {kind for step in self.harness.steps() for kind in step.background_work}
         workers = {each.source for each in client.without_background(calls) if client.kind_of(each) in jobs}
         if len(workers) != 1:
             return
@@ -60,28 +60,32 @@ class Replicas:
         of_active = {client.kind_of(each) for each in calls if each.source == active}
         of_others = {client.kind_of(each) for each in calls if each.source != active}
         self.active_polls[name], self._standby_polls[name] = polls - of_others, polls - of_active
-        self.sampler.judge.warm_up.services[name].has_standby = bool(polls - (of_active & of_others))
+        self.harness.reference.warm_up.services[name].has_standby = bool(polls - (of_active & of_others))
 
     def _learn_leases(self, name: str, calls: list[LabelledMessage]) -> None:
-        client, judge = self.sampler.client, self.sampler.judge
-        data = {table for request in judge.warm_up.requests for table in request.writes}
-        data |= {change.table for each in judge.samples for change in judge.scope(each.requests).own(each.changes)}
+        client, reference = self.harness.client, self.harness.reference
+        data = {table for request in reference.warm_up.requests for table in request.writes}
+        data |= {change.table for each in reference.runs for change in reference.scope(each.requests).own(each.changes)}
         leases = set()
         for call in filter(client.is_background, calls):
             written = {table for table in map(client.name_of, call.writes) if not table.endswith("()")}
             if written and not any(is_among(table, written) for table in data):
                 leases |= written
                 self._lease_calls[name].add(client.kind_of(call))
-        judge.warm_up.services[name].leases = sorted(leases)
+        reference.warm_up.services[name].leases = sorted(leases)
 
-    def learn_election(self, name: str, sample: Sample) -> None:
-        """Count to the lease what only a sample with a takeover has changed, such as the highest fencing token."""
-        judge = self.sampler.judge
-        data = judge.scope(request.name for request in judge.warm_up.requests).tables
-        rows = [each for each in judge.scope(sample.requests).own(sample.changes) if each.store in ("table", "redis")]
-        service = judge.warm_up.services[name]
+    def learn_election(self, name: str, reference_run: ReferenceRun) -> None:
+        """Count to the lease what only a run with a takeover has changed, such as the highest fencing token."""
+        reference = self.harness.reference
+        data = reference.scope(request.name for request in reference.warm_up.requests).tables
+        rows = [
+            each
+            for each in reference.scope(reference_run.requests).own(reference_run.changes)
+            if each.store in ("table", "redis")
+        ]
+        service = reference.warm_up.services[name]
         service.leases = sorted(({row.table for row in rows} - data).union(service.leases))
-        self.sampler.application.journal.event(WarmedUp, warm_up=judge.warm_up)
+        self.harness.application.journal.event(WarmedUp, warm_up=reference.warm_up)
 
     def lease_servers(self, name: str) -> list[str]:
         """Return the services at which the replicas of a program seem to agree on their leader."""
@@ -89,20 +93,20 @@ class Replicas:
 
     def polls_of_standby(self, name: str) -> set[MessageKind]:
         """Return the polls with which a standby most likely asks for the lease, if the program has one."""
-        if not self.sampler.judge.warm_up.services[name].has_standby:
+        if not self.harness.reference.warm_up.services[name].has_standby:
             return set()
         polls = set().union(*(self.polls.get(node, ()) for node in self._programs[name])) - self.active_polls[name]
         return polls & self._lease_calls[name] or self._standby_polls[name] or polls
 
     async def active_first(self, name: str) -> list[str]:
         """Return the replicas of a program, a standby last. Their polls tell them apart, if anything does."""
-        client, nodes = self.sampler.client, self.sampler.client.system.replicas()[name]
+        client, nodes = self.harness.client, self.harness.client.system.replicas()[name]
         since_ns, polls = client.clock.now_ns(), self.active_polls[name] or self._standby_polls[name]
 
         def pollers() -> set[str]:
             return {each.source for each in client.messages_since(since_ns) if client.kind_of(each) in polls}
 
-        await client.clock.wait_while(lambda: bool(polls) and not pollers(), timeout_ns=2 * self.sampler.work_pause_ns)
+        await client.clock.wait_while(lambda: bool(polls) and not pollers(), timeout_ns=2 * self.harness.work_pause_ns)
         return sorted(nodes, key=pollers().__contains__, reverse=bool(self.active_polls[name]))
 
     async def aimed_at_one(self, fault: FaultTable) -> FaultTable:
@@ -116,23 +120,23 @@ class Replicas:
 
     async def work_after(self, trial: Trial, fault_end_ns: int) -> bool:
         """Return whether each replica that met the fault has shown since then that it works."""
-        client = self.sampler.client
-        if trial.fault["kind"] == "half-open" or trial.hung_s:
+        client = self.harness.client
+        if trial.fault["kind"] == "half-open" or trial.hold.hung_s:
             return False  # Even in a single program, one thread of several may wait for ever.
         nodes = [node for nodes in self._programs.values() for node in nodes if self._may_be_hit(node, trial)]
 
         def is_any_silent() -> bool:
             return not all(self._has_worked(node, fault_end_ns) for node in nodes)
 
-        left_ns = fault_end_ns + 2 * self.sampler.work_pause_ns - client.clock.now_ns()
+        left_ns = fault_end_ns + 2 * self.harness.work_pause_ns - client.clock.now_ns()
         await client.clock.wait_while(is_any_silent, timeout_ns=left_ns)
         return not is_any_silent()
 
     def _may_be_hit(self, node: str, trial: Trial) -> bool:
-        client, fault = self.sampler.client, trial.fault
+        client, fault = self.harness.client, trial.fault
         service = client.service_of(node)
-        if trial.absence and fault["kind"] == "reset":
-            return node == trial.absence.node
+        if trial.injection.absence and fault["kind"] == "reset":
+            return node == trial.injection.absence.node
         if target := fault.get("target"):  # Its own replicas are new, or were not hit.
             return (service, target) in client.links
         if not trial.has_broken_something:  # A look at the polls is cheap anyway.
@@ -142,15 +146,15 @@ class Replicas:
 
     def _has_worked(self, node: str, since_ns: int) -> bool:
         """Return whether a node has sent all its polls. If it gets its jobs in another way, it must have done one."""
-        client = self.sampler.client
+        client = self.harness.client
         service, polls = client.service_of(node), self.polls.get(node, set())
         sent = {client.kind_of(each) for each in client.messages_since(since_ns) if each.source == node}
-        if self.sampler.judge.warm_up.services[service].has_standby:  # It may have the other role by now.
+        if self.harness.reference.warm_up.services[service].has_standby:  # It may have the other role by now.
             return any(self.polls.get(each, set()) <= sent for each in self._programs[service])
-        jobs = {kind for step in self.sampler.steps() for kind in step.background_work if kind.source == service}
+        jobs = {kind for step in self.harness.steps() for kind in step.background_work if kind.source == service}
         return polls <= sent and (not jobs or bool(jobs & sent) or self._polls_for_jobs(service, polls))
 
     def _polls_for_jobs(self, service: str, polls: set[MessageKind]) -> bool:
-        messages = (message for request in self.sampler.judge.warm_up.requests for message in request.messages)
+        messages = (message for request in self.harness.reference.warm_up.requests for message in request.messages)
         deliveries = [each for each in messages if each.is_delivery and each.dest == service]
         return bool(polls) and all((service, each.source, asked_label(each.label)) in polls for each in deliveries)

@@ -6,7 +6,11 @@ from itertools import pairwise
 
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.records.stack_traces import stack_traces
-from chaosctl.applications.records.trials import StackTrace, Trial
+from chaosctl.applications.records.trials import (
+    Stacks,
+    StackTrace,
+    Trial,
+)
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.requests.logs import LogMark
 
@@ -26,8 +30,8 @@ class StackWatcher:
         self._usual = set(self._between(self._start, LogMark(self._client.members)))
 
     @contextmanager
-    def watching(self, trial: Trial) -> Iterator[None]:
-        """Surround the requests of a trial, and the wait for their work."""
+    def watching(self, trial: Trial) -> Iterator[list[LogMark]]:
+        """Surround the requests of a trial, and the wait for their work. Yield the marks for `logged`."""
         marks: list[LogMark] = []  # At the first request, and at the first retry.
 
         def mark_request(message: LabelledMessage) -> None:
@@ -35,10 +39,13 @@ class StackWatcher:
                 marks.append(LogMark(self._client.members))
 
         with self._client.watching(mark_request):
-            yield
+            yield marks
         marks.append(LogMark(self._client.members))
-        for traces, (start, end) in zip((trial.stacks, trial.retry_stacks), pairwise(marks), strict=False):
-            traces.extend(self._between(start, end)[:MAX_TRACES])
+
+    def logged(self, marks: list[LogMark]) -> Stacks:
+        """Return the unusual traces of a trial that was watched."""
+        by_attempt = (self._between(start, end)[:MAX_TRACES] for start, end in pairwise(marks))
+        return Stacks(first_attempt=next(by_attempt, []), retries=next(by_attempt, []))
 
     def _between(self, start: LogMark, end: LogMark) -> list[StackTrace]:
         traces = []

@@ -17,7 +17,7 @@ from pathlib import PurePath
 import trio
 
 from chaosctl.applications.execution.client import MessageKind
-from chaosctl.applications.execution.harness import Observation, Sampler
+from chaosctl.applications.execution.harness import Harness, ObservedRun
 from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.records.trials import KnownRequest, WarmUp
 from chaosctl.applications.reference.behavior import bare_name
@@ -31,22 +31,22 @@ Files = dict[str, list[str]]
 
 
 class UnreadStores:
-    """Create it before the first sample, and call `record` when the rest of the warm-up is known."""
+    """Create it before the first reference run, and call `record` when the rest of the warm-up is known."""
 
-    def __init__(self, sampler: Sampler, warm_up: WarmUp) -> None:
-        self._sampler = sampler
-        self._client = sampler.client
-        self._services = sampler.client.system.services
-        self._queries = sampler.application.queries
+    def __init__(self, harness: Harness, warm_up: WarmUp) -> None:
+        self._harness = harness
+        self._client = harness.client
+        self._services = harness.client.system.services
+        self._queries = harness.application.queries
         self._warm_up = warm_up
-        self._since_s, self._since_ns = time.time(), sampler.client.clock.now_ns()
+        self._since_s, self._since_ns = time.time(), harness.client.clock.now_ns()
 
-    async def record(self, observations: Mapping[Step, Sequence[Observation]]) -> None:
+    async def record(self, observations: Mapping[Step, Sequence[ObservedRun]]) -> None:
         warm_up = self._warm_up
         programs = [name for name, each in warm_up.services.items() if each.role in ("api", "worker")]
         files = await self._written_files(self._since_s, {name: [] for name in programs})
         files_by_step = await self._files_by_step(files)
-        for step in self._sampler.steps():
+        for step in self._harness.steps():
             request = warm_up.request(step.name)
             request.unread_stores = {
                 **dict(self._unread_services([each.messages for each in observations[step]])),
@@ -54,7 +54,7 @@ class UnreadStores:
                 **dict.fromkeys(sorted(files_by_step[step]), "is a SQLite file"),
             }
         used = {name for request in warm_up.requests for name in request.unread_stores}
-        if others := sorted((_names(files) | self._sampler.watcher.hidden) - used):
+        if others := sorted((_names(files) | self._harness.watcher.hidden) - used):
             warm_up.notes.append(
                 f"Stores that cannot be read, and that no request was seen to write: {', '.join(others)}."
             )
@@ -65,10 +65,10 @@ class UnreadStores:
 
     # Services and tables.
 
-    def _unread_services(self, samples: list[list[LabelledMessage]]) -> Iterator[tuple[str, str]]:
-        # Unread traffic has one label, so a write may look like a heartbeat. It counts if every sample has it.
-        commits = set.intersection(*map(self._commits, samples))
-        commits = commits.union(*map(self._commits, map(self._client.without_background, samples)))
+    def _unread_services(self, reference_runs: list[list[LabelledMessage]]) -> Iterator[tuple[str, str]]:
+        # Unread traffic has one label, so a write may look like a heartbeat. It counts if every reference run has it.
+        commits = set.intersection(*map(self._commits, reference_runs))
+        commits = commits.union(*map(self._commits, map(self._client.without_background, reference_runs)))
         for call in sorted(commits):
             if why := self._why_unread(call, commits):
                 yield call.dest, why
@@ -98,7 +98,7 @@ class UnreadStores:
 
     def _hidden_tables(self, request: KnownRequest) -> list[str]:
         calls_function = any(name.endswith("()") for name in request.writes)  # It may write to any table.
-        hidden = sorted(self._sampler.watcher.hidden)
+        hidden = sorted(self._harness.watcher.hidden)
         return [name for name in hidden if calls_function or bare_name(name) in request.writes]
 
     # SQLite.
@@ -122,13 +122,13 @@ class UnreadStores:
     async def _files_by_step(self, files: Files) -> defaultdict[Step, set[str]]:
         """Run the scenarios once more, if there are such files. A step that is not reached may write to all."""
         names: defaultdict[Step, set[str]] = defaultdict(lambda: _names(files))
-        for scenario in self._sampler.scenarios if files else ():
-            with closing(self._sampler.start(scenario)) as playback, suppress(Diverged):
+        for scenario in self._harness.scenarios if files else ():
+            with closing(self._harness.start(scenario)) as playback, suppress(Diverged):
                 for step in scenario.steps:
                     if request := await playback.take(step):
                         since_s = time.time()
-                        observation = await self._sampler.observe([step], [request])
-                        await self._client.clock.sleep(self._sampler.work_pause_ns if step.commits else 0)  # A worker.
+                        observation = await self._harness.observe([step], [request])
+                        await self._client.clock.sleep(self._harness.work_pause_ns if step.commits else 0)  # A worker.
                         names[step] = _names(await self._written_files(since_s, files))
                         request.respond(observation.replies[0].response)
         return names
@@ -139,7 +139,7 @@ class UnreadStores:
         """Return the stores from which effects are read: whom each query calls, or else the service that it asks."""
         client = self._client
         sources = {name for effect in self._warm_up.effects.values() for name in effect.tables}
-        for effect in self._sampler.application.experiment.expect.effects.values():
+        for effect in self._harness.application.experiment.expect.effects.values():
             service = self._queries.service_of(effect)
             called = set(self._services)
             for _ in range(2):  # A heartbeat may come during one.

@@ -1,6 +1,6 @@
 """Finds the messages that a request causes every time, at which a fault can therefore wait for it.
 
-    first sample                    second sample
+    first reference run                    second reference run
     api -> db: INSERT               api -> db: INSERT          usual
     api -> db: INSERT               api -> db: INSERT          usual: the same kind, with nth = 2
     api -> cache: SET                                          not usual
@@ -21,17 +21,17 @@ from chaosctl.services.traffic.labels import asked_label, prepares_branch
 Messages = list[LabelledMessage]
 
 
-def usual_messages(samples: Sequence[Messages], client: TrialClient) -> list[UsualMessage]:
-    """Return the messages that all samples have, in the order of the last one."""
-    min_counts = _min_counts(samples, client)
-    min_counts_with_id = _min_counts([_with_own_id(messages) for messages in samples], client)
-    own_messages = set(_with_own_id(samples[-1]))
+def usual_messages(reference_runs: Sequence[Messages], client: TrialClient) -> list[UsualMessage]:
+    """Return the messages that all reference runs have, in the order of the last one."""
+    min_counts = _min_counts(reference_runs, client)
+    min_counts_with_id = _min_counts([_with_own_id(messages) for messages in reference_runs], client)
+    own_messages = set(_with_own_id(reference_runs[-1]))
 
     usual = []
     seen_counts: Counter[MessageKind] = Counter()
     exchanges: dict[tuple[int, int], int] = {}
     asked = set()
-    for message in samples[-1]:
+    for message in reference_runs[-1]:
         kind = client.kind_of(message)
         is_also_sent_when_idle = kind in client.background_kinds  # Then only the ID tells our message from the others.
         always_has_id = min_counts_with_id[kind] == min_counts[kind]  # Then requiring the ID loses nothing.
@@ -62,7 +62,7 @@ def usual_messages(samples: Sequence[Messages], client: TrialClient) -> list[Usu
 
 
 def unreachable_writes(
-    samples: Sequence[Messages], usual: list[UsualMessage], client: TrialClient
+    reference_runs: Sequence[Messages], usual: list[UsualMessage], client: TrialClient
 ) -> list[MessageKind]:
     """Return a commit for each link on which a request always commits something, but never with the same label."""
     known = {(each.caller, each.callee, asked_label(each.label)) for each in usual}
@@ -71,20 +71,20 @@ def unreachable_writes(
         commits = [client.kind_of(each) for each in _with_own_id(messages) if each.commits and not each.is_answer]
         return {(kind.source, kind.dest): kind for kind in commits if kind not in known and kind.source != CLIENTS}
 
-    *older, newest = map(by_link, samples)
+    *older, newest = map(by_link, reference_runs)
     return [kind for link, kind in newest.items() if all(link in others for others in older)]
 
 
-def _min_counts(samples: Sequence[Messages], client: TrialClient) -> Counter[MessageKind]:
-    """Return how many messages of each kind every sample has at least."""
-    min_counts = Counter(map(client.kind_of, samples[0]))
-    for sample in samples[1:]:
-        min_counts &= Counter(map(client.kind_of, sample))  # `&` keeps the smaller count of each key.
+def _min_counts(reference_runs: Sequence[Messages], client: TrialClient) -> Counter[MessageKind]:
+    """Return how many messages of each kind every reference run has at least."""
+    min_counts = Counter(map(client.kind_of, reference_runs[0]))
+    for reference_run in reference_runs[1:]:
+        min_counts &= Counter(map(client.kind_of, reference_run))  # `&` keeps the smaller count of each key.
     return min_counts
 
 
-def _with_own_id(sample: Messages) -> Messages:
+def _with_own_id(reference_run: Messages) -> Messages:
     """Return the messages with the ID of the sampled request. Late work of older requests has other IDs."""
     # `request_ns` is when the request that a message belongs to was sent. The sampled request is the newest one.
-    newest_ns = max((message.request_ns or 0 for message in sample), default=0)
-    return [message for message in sample if message.request_ns == newest_ns]
+    newest_ns = max((message.request_ns or 0 for message in reference_run), default=0)
+    return [message for message in reference_run if message.request_ns == newest_ns]

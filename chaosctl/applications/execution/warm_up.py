@@ -2,11 +2,12 @@
 
 1. Run each scenario once. That shows its steps, and fills pools and caches.
 2. Watch the idle application. What it changes and sends by itself, such as a heartbeat or a poll, is ignored later.
-3. Run each scenario three more times, and take a sample of every step. The writes that all its samples have in common
-   are its *work*, which trials wait for, unless they also come without a request (`background.py`).
+3. Run each scenario three more times, and make a reference run of every step. The writes that all its reference runs
+   have in common are its *work*, which trials wait for, unless they also come without a request (`background.py`).
 4. Learn which neighbouring requests can be sent at the same time (`prediction.py`).
 
-Further instances of a search get the `Lessons` of the first. They take the same samples, but wait and probe less.
+Further instances of a search get the `WarmUpCache` of the first. They make the same reference runs, but wait and probe
+less.
 """
 
 import re
@@ -21,7 +22,7 @@ import msgspec
 
 from chaosctl.applications.execution.background import IDLE_NS, PAUSE_FACTOR, Background, Idle, longest_pause_ns
 from chaosctl.applications.execution.client import MIN_WAIT_LIMIT_NS, QUIET_NS, MessageKind
-from chaosctl.applications.execution.harness import AFTERMATH_NS, SAMPLE_COUNT, Observation, Sampler
+from chaosctl.applications.execution.harness import AFTERMATH_NS, REFERENCE_RUN_COUNT, Harness, ObservedRun
 from chaosctl.applications.execution.locks import find_lock
 from chaosctl.applications.execution.playback import Diverged, Scenario, Step
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, learn
@@ -37,14 +38,14 @@ from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_S
 
 MAX_TICK_WATCH_NS = 10 * NS_PER_S
-"""A slower timer hardly falls into every sample of a step."""
+"""A slower timer hardly falls into every reference run of a step."""
 
 
 NEIGHBOURS = 2
 """A request may race with this many of those after it."""
 
 
-class Lessons(msgspec.Struct):
+class WarmUpCache(msgspec.Struct):
     """The results of a warm-up that follow from the application's code, and not from the data of one instance."""
 
     idle: Idle | None = None
@@ -55,16 +56,16 @@ class Lessons(msgspec.Struct):
 
 
 class WarmUpRun:
-    """Fills in the sampler's steps, and what its judge and its client know. `say` shows what it waits for."""
+    """Fills in the steps and the reference behavior of a harness. `say` shows what it waits for."""
 
-    def __init__(self, sampler: Sampler, background: Background, say: Callable[[str], None]) -> None:
+    def __init__(self, harness: Harness, background: Background, say: Callable[[str], None]) -> None:
         self._background = background
-        self._sampler = sampler
-        self._client = sampler.client
+        self._harness = harness
+        self._client = harness.client
         self._say = say
-        self._warm_up = sampler.judge.warm_up
-        self._observations: defaultdict[Step, list[Observation]] = defaultdict(list)
-        self._lessons = Lessons()
+        self._warm_up = harness.reference.warm_up
+        self._observations: defaultdict[Step, list[ObservedRun]] = defaultdict(list)
+        self._cache = WarmUpCache()
         self._transcripts: list[Transcript] = []
         self._kinds_of_first_run: set[MessageKind] = set()
         self._rows_of_first_run: Counter[str] = Counter()  # How many it has added to each table, or removed.
@@ -72,90 +73,90 @@ class WarmUpRun:
     async def discover_steps(self) -> None:
         """Run each scenario once. Raises RunError if one is not usable."""
         self._say("running the scenario once")
-        self._rows_of_first_run.subtract(await self._sampler.watcher.count_rows())
-        for scenario in self._sampler.scenarios:
-            with closing(self._sampler.start(scenario)) as playback:
+        self._rows_of_first_run.subtract(await self._harness.watcher.count_rows())
+        for scenario in self._harness.scenarios:
+            with closing(self._harness.start(scenario)) as playback:
                 try:
                     scenario.steps = await playback.discover_steps()
                 except Diverged as error:
-                    assert playback.copy, "only a command can hang"
-                    raise playback.copy.hang_error(str(error)) from None
-                if playback.copy:
-                    playback.copy.require_passed(is_first=True)
-                if playback.copy and not scenario.steps:
-                    raise playback.copy.silence_error()
+                    assert playback.iteration, "only a command can hang"
+                    raise playback.iteration.hang_error(str(error)) from None
+                if playback.iteration:
+                    playback.iteration.require_passed(is_first=True)
+                if playback.iteration and not scenario.steps:
+                    raise playback.iteration.silence_error()
 
-    async def learn(self, known: Lessons) -> Lessons:
+    async def learn(self, known: WarmUpCache) -> WarmUpCache:
         """Take the other steps, without those that are `known`. Raises RunError if a scenario is not usable."""
-        sampler, warm_up = self._sampler, self._warm_up
+        harness, warm_up = self._harness, self._warm_up
         self._say("watching the idle application")
-        self._lessons.locks |= known.locks
+        self._cache.locks |= known.locks
         if known.idle and await self._background.adopt(known.idle):
-            self._lessons.tested_ticks |= known.tested_ticks
+            self._cache.tested_ticks |= known.tested_ticks
         else:
             await self._background.watch_first()
         self._kinds_of_first_run = self._kinds(self._client.messages_since(0))
-        self._rows_of_first_run.update(await sampler.watcher.count_rows())
-        await sampler.backlog.reset()
-        unread_stores = UnreadStores(sampler, warm_up)
-        for number in range(1, SAMPLE_COUNT + 1):
-            self._say(f"taking samples without a fault, {number} of {SAMPLE_COUNT}")
-            for scenario in sampler.scenarios:
-                await self._sample_whole(scenario)
+        self._rows_of_first_run.update(await harness.watcher.count_rows())
+        await harness.backlog.reset()
+        unread_stores = UnreadStores(harness, warm_up)
+        for number in range(1, REFERENCE_RUN_COUNT + 1):
+            self._say(f"making reference runs without a fault, {number} of {REFERENCE_RUN_COUNT}")
+            for scenario in harness.scenarios:
+                await self._observe_whole(scenario)
         await self._rule_out_timers()
-        await sampler.backlog.learn_logs()
+        await harness.backlog.learn_logs()
 
-        _name_steps(sampler.steps())
-        for step in sampler.steps():
-            sampler.redactor.learn([observation.changes for observation in self._observations[step]])
-        for step in sampler.steps():
+        _name_steps(harness.steps())
+        for step in harness.steps():
+            harness.redactor.learn([observation.changes for observation in self._observations[step]])
+        for step in harness.steps():
             for observation in self._observations[step]:
-                sampler.add(sampler.sample_of([step], None, observation))
+                harness.add(harness.redacted([step], None, observation))
             warm_up.requests.append(await self._describe_request(step))
             await self._find_lock(step)
         self._say("pairing neighbouring requests")
-        for scenario in sampler.scenarios:
+        for scenario in harness.scenarios:
             await self._find_neighbours(scenario)
         self._describe_application()
         await unread_stores.record(self._observations)
-        self._lessons.idle = self._background.for_other_instances()
-        return self._lessons
+        self._cache.idle = self._background.for_other_instances()
+        return self._cache
 
-    # Samples.
+    # Reference runs.
 
-    async def _sample_whole(self, scenario: Scenario) -> None:
-        """Run a scenario to its end, and take a sample of each step. A read that it leaves out is no step."""
-        with closing(self._sampler.start(scenario)) as playback:
+    async def _observe_whole(self, scenario: Scenario) -> None:
+        """Run a scenario to its end, and make a reference run of each step. A read that it leaves out is no step."""
+        with closing(self._harness.start(scenario)) as playback:
             playback.learns_labels = True
             try:
                 for step in scenario.steps:
                     if request := await playback.take(step):
                         observation = await self._observe(step, request)
                         request.respond(observation.replies[0].response)
-                        self._add_sample(step, observation)
+                        self._add_reference_run(step, observation)
                 rest = await playback.pass_on_the_rest()
             except Diverged as error:
-                assert playback.copy, "only a command can hang"
-                raise playback.copy.hang_error(str(error)) from None
-            if playback.copy:
-                playback.copy.require_passed(is_first=False)
+                assert playback.iteration, "only a command can hang"
+                raise playback.iteration.hang_error(str(error)) from None
+            if playback.iteration:
+                playback.iteration.require_passed(is_first=False)
                 left_out = [step for step in scenario.steps if step not in playback.requests]
                 if not all(each.is_safe for each in left_out) or not all(request.is_safe for request in rest):
                     advice = "Only GET requests may vary. Create shared data in `setup`"
-                    raise playback.copy.error("sends other requests when it runs again", advice)
+                    raise playback.iteration.error("sends other requests when it runs again", advice)
                 scenario.steps = [step for step in scenario.steps if step not in left_out]
                 self._transcripts.append(playback.transcript())
 
-    async def _observe(self, step: Step, request: Request) -> Observation:
-        """Read one sample of each step at its commits. The first may not wait for all work, so take a later one."""
-        sampler, earlier = self._sampler, self._observations[step]
+    async def _observe(self, step: Step, request: Request) -> ObservedRun:
+        """Make a reference run. One per step is read at each commit, but not the first, which may miss late work."""
+        harness, earlier = self._harness, self._observations[step]
         is_due = bool(earlier) and not any(each.has_stages for each in earlier)
-        servers = sampler.application.queries.services_that_answer("tables")
-        with sampler.watcher.stages.watching(servers if is_due else ()):
-            observation = await sampler.observe([step], [request], answers_at_once=step.is_last)
-        return observation._replace(has_stages=is_due and sampler.watcher.stages.is_complete)
+        servers = harness.application.queries.services_that_answer("tables")
+        with harness.watcher.stages.watching(servers if is_due else ()):
+            observation = await harness.observe([step], [request], answers_at_once=step.is_last)
+        return observation._replace(has_stages=is_due and harness.watcher.stages.is_complete)
 
-    def _add_sample(self, step: Step, observation: Observation) -> None:
+    def _add_reference_run(self, step: Step, observation: ObservedRun) -> None:
         observations = self._observations[step]
         observations.append(observation)
         self._client.learn_labels(observations[0].messages, observation.messages)
@@ -165,7 +166,7 @@ class WarmUpRun:
         self._learn_work(step)
 
     def _learn_work(self, step: Step) -> None:
-        """Update what the samples of a step say about its work."""
+        """Update what the reference runs of a step say about its work."""
         client, observations = self._client, self._observations[step]
         caused = self._caused_messages(step)
         commits = [[client.kind_of(message) for message in each if message.commits] for each in caused]
@@ -178,20 +179,21 @@ class WarmUpRun:
         step.background_work = list(filter(detached.__contains__, step.work))
         pause_ns = round(PAUSE_FACTOR * self._pause_in_work_ns(caused, commits))
         step.quiet_ns = max(AFTERMATH_NS, pause_ns) if step.is_async else QUIET_NS
-        if len(observations) > 1:  # One sample may have met a stall.
+        if len(observations) > 1:  # One reference run may have met a stall.
             client.raise_wait_limit(min(self._duration_ns(step, each) for each in observations))
 
-    def _pause_in_work_ns(self, samples: list[list[LabelledMessage]], commits: list[list[MessageKind]]) -> float:
+    def _pause_in_work_ns(self, reference_runs: list[list[LabelledMessage]], commits: list[list[MessageKind]]) -> float:
         """Return the longest pause that belongs to the work of a step.
 
-        Timers send usual kinds of messages too. Each would make the next sample longer, which would meet more timers.
-        So reads and repeated commits without an ID count only if all samples have them, and only up to a limit.
+        Timers send usual kinds of messages too. Each would make the next reference run longer, which would meet more
+        timers. So reads and repeated commits without an ID count only if all reference runs have them, and only up to a
+        limit.
         """
         usual = reduce(and_, map(Counter, commits))
-        certain_ns = max(self._pause_until_ns(each, Counter(set(usual))) for each in samples)
-        repeats_ns = max(self._pause_until_ns(each, usual) for each in samples)
-        likely_ns = max(repeats_ns, min(map(longest_pause_ns, samples)))
-        return max(certain_ns, min(likely_ns, max(IDLE_NS, self._sampler.work_pause_ns / PAUSE_FACTOR)))
+        certain_ns = max(self._pause_until_ns(each, Counter(set(usual))) for each in reference_runs)
+        repeats_ns = max(self._pause_until_ns(each, usual) for each in reference_runs)
+        likely_ns = max(repeats_ns, min(map(longest_pause_ns, reference_runs)))
+        return max(certain_ns, min(likely_ns, max(IDLE_NS, self._harness.work_pause_ns / PAUSE_FACTOR)))
 
     def _pause_until_ns(self, messages: list[LabelledMessage], commits: Counter[MessageKind]) -> int:
         """Return the longest pause until these commits, and all messages with an ID, have come."""
@@ -204,13 +206,14 @@ class WarmUpRun:
         return longest_pause_ns(messages[:end])
 
     def _caused_messages(self, step: Step) -> list[list[LabelledMessage]]:
-        """Return the messages of each sample that have an ID, or have come every time and at least twice.
+        """Return the messages of each reference run that have an ID, or have come every time and at least twice.
 
-        A sample that waited for any other would wait for the next tick of a timer, and so make it look like work.
+        A reference run that waited for any other would wait for the next tick of a timer, and so make it look like
+        work.
         """
         activities = [self._client.without_background(each.messages) for each in self._observations[step]]
         usual = set.intersection(*map(self._kinds, activities))
-        if len(activities) == 1:  # A label with `*` for a random word is known only after the second sample.
+        if len(activities) == 1:  # A label with `*` for a random word is known only after the second reference run.
             usual = set(filter(self._was_in_first_run, usual))
         return [
             [each for each in activity if each.ids or self._client.kind_of(each) in usual] for activity in activities
@@ -219,9 +222,9 @@ class WarmUpRun:
     def _was_in_first_run(self, kind: MessageKind) -> bool:
         return any(kind[:2] == old[:2] and common_label(old.label, kind.label) for old in self._kinds_of_first_run)
 
-    def _visible_kinds(self, observation: Observation) -> set[MessageKind]:
+    def _visible_kinds(self, observation: ObservedRun) -> set[MessageKind]:
         """Return the messages that may change what trials compare. In Redis, that is a result and no passing job."""
-        application, client = self._sampler.application, self._client
+        application, client = self._harness.application, self._client
         queues = (
             set() if application.experiment.expect.effects else set(application.queries.services_that_answer("backlog"))
         )
@@ -237,21 +240,21 @@ class WarmUpRun:
 
         return self._kinds(filter(is_visible, observation.messages))
 
-    def _expiring_kinds(self, observation: Observation) -> set[MessageKind]:
+    def _expiring_kinds(self, observation: ObservedRun) -> set[MessageKind]:
         """Return the messages that write a key which expires, but outlasts a trial."""
-        changes = self._sampler.judge.without_ignored(observation.changes)
+        changes = self._harness.reference.without_ignored(observation.changes)
         keys = {change.table for change in changes if change.expires and not change.is_fleeting}
         return self._kinds(each for each in observation.messages if keys & set(map(self._client.name_of, each.writes)))
 
     def _kinds(self, messages: Iterable[LabelledMessage]) -> set[MessageKind]:
         return set(map(self._client.kind_of, messages))
 
-    def _duration_ns(self, step: Step, observation: Observation) -> int:
+    def _duration_ns(self, step: Step, observation: ObservedRun) -> int:
         """Return the time from a request to its answer, or to the end of its work."""
         work_ns = [each.time_ns for each in observation.messages if self._client.kind_of(each) in step.work]
         return max([observation.replies[0].row.time, *work_ns]) - observation.messages[0].time_ns
 
-    def _detached_kinds(self, observation: Observation) -> set[MessageKind]:
+    def _detached_kinds(self, observation: ObservedRun) -> set[MessageKind]:
         """Return the messages that come after the answer, or from a program that nobody has called."""
         client = self._client
         activity = [(message, client.kind_of(message)) for message in client.without_background(observation.messages)]
@@ -267,13 +270,13 @@ class WarmUpRun:
 
     async def _rule_out_timers(self) -> None:
         """Test whether the commits that nothing ties to a request also come without one."""
-        background, steps = self._background, self._sampler.steps()
+        background, steps = self._background, self._harness.steps()
         tied = set().union(*map(self._tied_kinds, steps))
         messages = [message for step in steps for each in self._observations[step] for message in each.messages]
         written = background.possible_ticks(messages)
-        ticks = written.keys() - tied - self._lessons.tested_ticks
-        self._lessons.tested_ticks |= ticks
-        for _ in range(2):  # The first may be late work of the last sample.
+        ticks = written.keys() - tied - self._cache.tested_ticks
+        self._cache.tested_ticks |= ticks
+        for _ in range(2):  # The first may be late work of the last reference run.
             if not ticks:
                 return
             self._say("watching the idle application for timers")
@@ -289,7 +292,7 @@ class WarmUpRun:
             self._learn_work(step)
 
     def _tied_kinds(self, step: Step) -> set[MessageKind]:
-        """Return the messages that a step has caused before its answer, or with an ID, in every sample."""
+        """Return the messages that a step has caused before its answer, or with an ID, in every reference run."""
         tied = [
             self._kinds(
                 message for message in each.messages if message.ids or message.time_ns <= each.replies[0].row.time
@@ -302,12 +305,14 @@ class WarmUpRun:
         return set.intersection(*({change.table for change in each.changes} for each in self._observations[step]))
 
     def _longest_period_ns(self, kind: MessageKind) -> int:
-        """Return the time within which a message comes again, if a timer has sent it since the first sample."""
-        since_ns = min(samples[0].messages[0].time_ns for samples in self._observations.values() if samples)
+        """Return the time within which a message comes again, if a timer has sent it since the first reference run."""
+        since_ns = min(
+            reference_runs[0].messages[0].time_ns for reference_runs in self._observations.values() if reference_runs
+        )
         seen = [each for each in self._client.messages_since(since_ns) if self._client.kind_of(each) == kind]
         return min(MAX_TICK_WATCH_NS, round(PAUSE_FACTOR * (longest_pause_ns(seen) or IDLE_NS)))
 
-    # What the plan and the judge need to know.
+    # What the plan and the oracle need to know.
 
     async def _describe_request(self, step: Step) -> KnownRequest:
         """Return a step with its usual messages, and note what trials of it will not be able to test."""
@@ -339,9 +344,9 @@ class WarmUpRun:
         request = self._warm_up.request(step.name)
         messages = usual_messages([each.messages for each in self._observations[step]], self._client)
         try:
-            if step.name not in self._lessons.locks:
-                self._lessons.locks[step.name] = await find_lock(self._sampler, step, request, messages)
-            request.lock = self._lessons.locks[step.name]
+            if step.name not in self._cache.locks:
+                self._cache.locks[step.name] = await find_lock(self._harness, step, request, messages)
+            request.lock = self._cache.locks[step.name]
         except Diverged as error:
             self._warm_up.notes.append(f"Whether {step.name} takes a lock that expires: {error}.")
 
@@ -369,13 +374,13 @@ class WarmUpRun:
         if (later.commits and request.writes) or request.messages_if_first or later.is_safe:
             return
         with suppress(Diverged):
-            observation = await self._sampler.take([later, step], "together")
+            observation = await self._harness.take([later, step], "together")
             answered_ns = observation.replies[0].row.time
             messages = [each for each in observation.messages if each.time_ns <= answered_ns]
             request.messages_if_first = usual_messages([messages], self._client)
 
     def _describe_application(self) -> None:
-        application, warm_up = self._sampler.application, self._warm_up
+        application, warm_up = self._harness.application, self._warm_up
         system = application.experiment.system
         queries = application.queries
         readable = {*queries.services_that_answer("tables"), *queries.services_that_answer("backlog")}
@@ -397,15 +402,15 @@ class WarmUpRun:
             name: KnownEffect(may_repeat=effect.times == "at-least-once", tables=self._sources_of(effect))
             for name, effect in application.experiment.expect.effects.items()
         }
-        warm_up.tables = sorted(self._sampler.watcher.table_names())
-        warm_up.too_large = sorted(self._sampler.watcher.too_large)
+        warm_up.tables = sorted(self._harness.watcher.table_names())
+        warm_up.too_large = sorted(self._harness.watcher.too_large)
         warm_up.settle_s = application.settle_ns / NS_PER_S
 
     def _sources_of(self, effect: EffectQuery) -> list[str]:
         """Return the tables, keys or stubs from which an effect is read. A command may read the log of any stub."""
         if effect.sql or effect.redis:
             keys = [mask_name(word.encode()) for word in (effect.redis or [])[1:2]]
-            return keys or sorted(self._sampler.watcher.table_names() & set(re.findall(r"[\w.]+", effect.sql or "")))
+            return keys or sorted(self._harness.watcher.table_names() & set(re.findall(r"[\w.]+", effect.sql or "")))
         stubs = [name for name, service in self._warm_up.services.items() if service.role == "stub"]
         return [effect.service] if effect.service in stubs else stubs if effect.command else []
 
@@ -418,7 +423,7 @@ def _name_steps(steps: list[Step]) -> None:
         step.name = step.label if number == 1 else f"{step.label} #{number}"
 
 
-def _relevant_messages(step: Step, observation: Observation) -> list[LabelledMessage]:
+def _relevant_messages(step: Step, observation: ObservedRun) -> list[LabelledMessage]:
     """Return the messages at which a fault can change the result. Work that no trial can see is left out."""
     answered_ns = observation.replies[0].row.time
     return [message for message in observation.messages if step.is_async or message.time_ns <= answered_ns]

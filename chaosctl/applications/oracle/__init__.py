@@ -6,7 +6,7 @@ violations of it in 12 shops.
 
     learning    rows.py           turns raw rows into changes, without IDs and secrets
                 views.py          the ways to compare one value
-                comparison.py     chooses a view for each, from the samples
+                comparison.py     chooses a view for each, from the reference runs
                 normal.py         which changes belong to a request, and why the others do not
                 states.py         the words for done, unfinished and given up
     checking    endings.py        the ways in which a trial may end, and the closest of them

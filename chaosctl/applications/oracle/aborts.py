@@ -82,9 +82,9 @@ class Remains:
     # Records.
 
     def _is_record(self, row: Change) -> bool:
-        """A word that was never seen to change counts if a sample gives up with it, in place of the usual row."""
+        """A word that was never seen to change counts if a reference run gives up with it, in place of the usual row."""
         states = self._states
-        return any(states.is_state(row, path) or states.is_sampled_alone(row, path) for path in states.other_words(row))
+        return any(states.is_state(row, path) or states.has_runs_alone(row, path) for path in states.other_words(row))
 
     def _may_be_record(self, row: Change) -> bool:
         is_on_its_way = any(is_word(row.cells[path][1]) for path in self._states.unfinished(row))
@@ -105,7 +105,7 @@ class Remains:
         """Only a new word says that the work of this row was taken back, and no amount shows it."""
         states = self._states
         is_new = any(
-            states.was_done(row, path) and not states.is_sampled(row, path) for path in states.other_words(row)
+            states.was_done(row, path) and not states.has_reference_runs(row, path) for path in states.other_words(row)
         )
         return is_new and not self._has_amount_back(row)
 
@@ -189,7 +189,7 @@ class Remains:
         refunds = [
             each
             for each in filter(self._reversed_amounts, entries)
-            if any(states.is_sampled(each, path) for path in states.other_words(each))
+            if any(states.has_reference_runs(each, path) for path in states.other_words(each))
         ]
         return row in refunds and 2 * len(refunds) > len(entries)
 
@@ -225,7 +225,7 @@ class Remains:
 
     def _may_belong_to_record(self, row: Change) -> bool:
         """A mail cannot be taken back. A row with an unusual number may keep the status of the answer."""
-        if not (self.possible_records or self.is_evident) or self._is_undone_in_samples(row):
+        if not (self.possible_records or self.is_evident) or self._is_undone_in_reference_runs(row):
             return False
         has_other_number = any(
             row.step_at(path) not in self._states.done[row.table, path] for path in self._numbers(row)
@@ -233,7 +233,7 @@ class Remains:
         is_note = row.store in ("mail", "effect") or row.expires or has_other_number or self._is_log(row)
         return is_note or self._is_outside_steps(row) or bool(self._undone_companions(row))
 
-    def _is_undone_in_samples(self, row: Change) -> bool:
+    def _is_undone_in_reference_runs(self, row: Change) -> bool:
         """Return whether an abort without any fault takes the one such row back, by its state or by its amount."""
         for request in self._states.aborting if len(self._usual[kind_of(row)]) == 1 else ():
             rows = by_kind(self._states.rows_of(request))[kind_of(row)]
@@ -278,7 +278,7 @@ class Remains:
         return [word] if is_other or may_differ or path == CALL_LABEL else []
 
     def _is_amount(self, row: Change, path: str) -> bool:
-        """Where no sample has a number, it may be an ID. It is none if the samples have it elsewhere."""
+        """Where no reference run has a number, it may be an ID. It is none if the reference runs have it elsewhere."""
         if row.verb != "new" or numbers_at(path, self._usual[kind_of(row)]):
             return row.verb == "new" and path in self._numbers(row)
         amounts = {abs(each.step_at(other)) for each in self._states.rows for other in self._numbers(each)}

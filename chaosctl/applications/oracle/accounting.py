@@ -14,8 +14,8 @@ A key that may be a queue is a gap if the worker has no other result, because th
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from chaosctl.applications.records.trials import CLIENTS, TIME, Change, KnownRequest, Sample, Trial, UsualMessage
-from chaosctl.applications.reference.behavior import LeftOut, Normal, Scope, is_among
+from chaosctl.applications.records.trials import CLIENTS, TIME, Change, KnownRequest, ReferenceRun, Trial, UsualMessage
+from chaosctl.applications.reference.behavior import LeftOut, ReferenceBehavior, Scope, is_among
 from chaosctl.applications.reference.comparison import Comparison, by_kind
 from chaosctl.applications.reference.rows import Trait
 from chaosctl.experiment.suggestions import join_names
@@ -55,33 +55,36 @@ class Account:
             reason: sorted(names) for reason, names in (self._names | {"expect.ignore": self._ignore}).items() if names
         }
 
-    def add(self, normal: Normal, tested: Sequence[str], trials: Sequence[Trial]) -> None:
+    def add(self, reference: ReferenceBehavior, tested: Sequence[str], trials: Sequence[Trial]) -> None:
         """Account for the requests with these names, and for the trials of one instance."""
-        requests = [request for request in normal.warm_up.requests if request.name in tested]
-        if reads := [each.name for each in normal.warm_up.requests if each.is_safe and each.name not in tested]:
+        requests = [request for request in reference.warm_up.requests if request.name in tested]
+        if reads := [each.name for each in reference.warm_up.requests if each.is_safe and each.name not in tested]:
             self.notes.append(f"Faults in {join_names(reads)}.")
-        self.gaps += unread_stores(normal, tested)
-        self.gaps += _unseen_jobs(normal, requests)
-        self._add_blind(normal, requests)
-        self._names["Tables that are too large"].update(normal.warm_up.too_large)
+        self.gaps += unread_stores(reference, tested)
+        self.gaps += _unseen_jobs(reference, requests)
+        self._add_blind(reference, requests)
+        self._names["Tables that are too large"].update(reference.warm_up.too_large)
         for request in requests:
-            self._add_writes(normal, request)
-            self._add_changes(normal, request)
-        records: list[Sample | Trial] = [*normal.samples, *trials]
+            self._add_writes(reference, request)
+            self._add_changes(reference, request)
+        records: list[ReferenceRun | Trial] = [*reference.runs, *trials]
         for each in records:
             if set(tested).issuperset(each.requests):
-                self._add_left_out(normal.scope(each.requests), normal.without_ignored(each.changes))
-        self._add_samples(normal, tested)
+                self._add_left_out(reference.scope(each.requests), reference.without_ignored(each.changes))
+        self._add_reference_runs(reference, tested)
         for request in requests:
-            self.gaps += _unreliable_effects(normal, request)
+            self.gaps += _unreliable_effects(reference, request)
 
-    def _add_blind(self, normal: Normal, requests: list[KnownRequest]) -> None:
-        blind = [each.name for each in requests if not _changes(normal, each)]
-        later = [*normal.warm_up.idle_changes, *(change for sample in normal.samples for change in sample.changes)]
+    def _add_blind(self, reference: ReferenceBehavior, requests: list[KnownRequest]) -> None:
+        blind = [each.name for each in requests if not _changes(reference, each)]
+        later = [
+            *reference.warm_up.idle_changes,
+            *(change for reference_run in reference.runs for change in reference_run.changes),
+        ]
         changing = {change.table for change in later}
         for name in blind:
-            for table in normal.warm_up.request(name).first_tables:
-                if not (is_among(table, changing) or normal.is_ignored(table)):
+            for table in reference.warm_up.request(name).first_tables:
+                if not (is_among(table, changing) or reference.is_ignored(table)):
                     self.gaps.append(ONLY_ONCE.format(request=name, table=table))
         if blind and len(blind) == len(requests):
             self.gaps.append(
@@ -89,8 +92,8 @@ class Account:
             )
         self._names["Requests without a change that could be compared"].update(blind)
 
-    def _add_writes(self, normal: Normal, request: KnownRequest) -> None:
-        warm_up, committed = normal.warm_up, _committed(request)
+    def _add_writes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
+        warm_up, committed = reference.warm_up, _committed(request)
         named = {message.exchange for message in committed if message.writes}
         self._names["Commits that name no table or key, apart from what follows from them"].update(
             f"{each.dest}: {each.label}"
@@ -99,27 +102,27 @@ class Account:
         )
         tables = {name for each in committed if each.is_sql for name in each.writes if not name.endswith("()")}
         for table in sorted(tables):
-            if not normal.is_ignored(table):
-                self._add_table(normal, request, table)
+            if not reference.is_ignored(table):
+                self._add_table(reference, request, table)
 
-    def _add_table(self, normal: Normal, request: KnownRequest, table: str) -> None:
-        warm_up, advice = normal.warm_up, HOW_TO_GO_ON.format(table)
+    def _add_table(self, reference: ReferenceBehavior, request: KnownRequest, table: str) -> None:
+        warm_up, advice = reference.warm_up, HOW_TO_GO_ON.format(table)
         is_too_large = any(is_among(each, [table]) for each in warm_up.too_large)
         if not is_too_large and any(is_among(each, [table]) for each in warm_up.tables):
-            if not any(is_among(each, [table]) for each in normal.scope([request.name]).tables):
+            if not any(is_among(each, [table]) for each in reference.scope([request.name]).tables):
                 self._names["Writes that change nothing, are undone, or only set a recent time to now"].add(table)
             return
         # A view or a partition changes a table that no statement names.
-        is_alias = not is_too_large and _unnamed(normal, request)
+        is_alias = not is_too_large and _unnamed(reference, request)
         if is_alias or request.unread_stores:
             self._names["Written, but not read under that name"].add(table)
         else:
             why = "is too large to compare" if is_too_large else "is no table that chaosctl can read"
             self.gaps.append(f"{request.name} writes to {table}, which {why}. {advice}")
 
-    def _add_changes(self, normal: Normal, request: KnownRequest) -> None:
+    def _add_changes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
         stores = {"table" if message.is_sql else "redis" for message in _committed(request) if message.commits}
-        unnamed = _unnamed(normal, request)
+        unnamed = _unnamed(reference, request)
         for change in unnamed:
             if change.store not in stores:
                 self.gaps.append(f"{request.name} changes {change.table} without a commit at which a fault could aim.")
@@ -151,11 +154,15 @@ class Account:
             f"{change.table}.{name.removeprefix(Trait.ORDER)}" for name in change.traits if name.startswith(Trait.ORDER)
         )
 
-    def _add_samples(self, normal: Normal, tested: Sequence[str]) -> None:
-        for names, race in dict.fromkeys((tuple(each.requests), each.race) for each in normal.samples):
+    def _add_reference_runs(self, reference: ReferenceBehavior, tested: Sequence[str]) -> None:
+        for names, race in dict.fromkeys((tuple(each.requests), each.race) for each in reference.runs):
             if set(tested).issuperset(names):
-                self._add_variation(names[0], normal.scope(names).comparison(race))
-                stubs = {stub for sample in normal.samples_of(names, race) for stub in normal.doubled_stubs(sample)}
+                self._add_variation(names[0], reference.scope(names).comparison(race))
+                stubs = {
+                    stub
+                    for reference_run in reference.runs_of(names, race)
+                    for stub in reference.doubled_stubs(reference_run)
+                }
                 self.gaps += [VARYING_CALLS.format(request=names[0], stub=stub) for stub in sorted(stubs)]
 
     def _add_variation(self, request: str, comparison: Comparison) -> None:
@@ -170,25 +177,25 @@ class Account:
         )
 
 
-def unread_stores(normal: Normal, requests: Sequence[str]) -> Iterator[str]:
+def unread_stores(reference: ReferenceBehavior, requests: Sequence[str]) -> Iterator[str]:
     """Yield a gap for each store that these requests use, that cannot be read, and that the file does not ignore."""
     users: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for name in requests:
-        for store in normal.warm_up.request(name).unread_stores.items():
+        for store in reference.warm_up.request(name).unread_stores.items():
             users[store].append(name)
     for (name, why), names in users.items():
-        if not normal.is_ignored(name):
+        if not reference.is_ignored(name):
             yield f"{names[0]} uses {name}, which {why}. A lost write there would not show. {HOW_TO_GO_ON.format(name)}"
 
 
-def _unreliable_effects(normal: Normal, request: KnownRequest) -> Iterator[str]:
+def _unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> Iterator[str]:
     """Yield a gap for each declared effect that is missing or repeated even without a fault.
 
     Trials are compared with what happens without a fault, so they would take that loss or repetition for right.
     """
-    scope = normal.scope([request.name])
-    changes_by_run = [scope.own(sample.changes) for sample in normal.samples_of([request.name])]
-    for name, effect in normal.warm_up.effects.items():
+    scope = reference.scope([request.name])
+    changes_by_run = [scope.own(reference_run.changes) for reference_run in reference.runs_of([request.name])]
+    for name, effect in reference.warm_up.effects.items():
         counts = [len(by_kind(changes)["effect", name, "new"]) for changes in changes_by_run]
         if any(counts) and not all(counts):
             yield (
@@ -202,21 +209,21 @@ def _unreliable_effects(normal: Normal, request: KnownRequest) -> Iterator[str]:
             )
 
 
-def _unseen_jobs(normal: Normal, requests: list[KnownRequest]) -> Iterator[str]:
+def _unseen_jobs(reference: ReferenceBehavior, requests: list[KnownRequest]) -> Iterator[str]:
     """Yield a gap for each request that always changes keys that may be a queue, if nothing else shows its job."""
     for request in requests:
-        scope, keys_of_samples = normal.scope([request.name]), []
-        for sample in normal.samples_of([request.name]):
-            lasting = (each for each in normal.without_ignored(sample.changes) if not each.is_fleeting)
-            keys_of_samples.append({each.table for each in lasting if scope.why_left_out(each) is LeftOut.QUEUE})
-        keys = set.intersection(*keys_of_samples or [set()])
-        if keys and not _shows_its_job(normal, request):
+        scope, keys_of_reference_runs = reference.scope([request.name]), []
+        for reference_run in reference.runs_of([request.name]):
+            lasting = (each for each in reference.without_ignored(reference_run.changes) if not each.is_fleeting)
+            keys_of_reference_runs.append({each.table for each in lasting if scope.why_left_out(each) is LeftOut.QUEUE})
+        keys = set.intersection(*keys_of_reference_runs or [set()])
+        if keys and not _shows_its_job(reference, request):
             yield UNSEEN_JOB.format(request=request.name, keys=join_names(sorted(keys)))
 
 
-def _shows_its_job(normal: Normal, request: KnownRequest) -> bool:
+def _shows_its_job(reference: ReferenceBehavior, request: KnownRequest) -> bool:
     """Return whether a request has a declared effect, or a compared change that may come from a worker."""
-    warm_up, changes = normal.warm_up, _changes(normal, request)
+    warm_up, changes = reference.warm_up, _changes(reference, request)
     if any(change.store == "effect" for change in changes):
         return True
     if not warm_up.has_worker:
@@ -234,14 +241,14 @@ def _committed(request: KnownRequest) -> list[UsualMessage]:
     return [each for each in calls if each.exchange in exchanges]
 
 
-def _changes(normal: Normal, request: KnownRequest) -> list[Change]:
+def _changes(reference: ReferenceBehavior, request: KnownRequest) -> list[Change]:
     """Return what a request usually changes, as far as that is compared."""
-    scope, samples = normal.scope([request.name]), normal.samples_of([request.name])
-    return scope.comparison().compared(scope.own(samples[0].changes)) if samples else []
+    scope, reference_runs = reference.scope([request.name]), reference.runs_of([request.name])
+    return scope.comparison().compared(scope.own(reference_runs[0].changes)) if reference_runs else []
 
 
-def _unnamed(normal: Normal, request: KnownRequest) -> list[Change]:
+def _unnamed(reference: ReferenceBehavior, request: KnownRequest) -> list[Change]:
     """Return the changes of tables and keys that no committed write names."""
     written = {name for message in _committed(request) for name in message.writes}
-    stored = [change for change in _changes(normal, request) if change.store in ("table", "redis")]
+    stored = [change for change in _changes(reference, request) if change.store in ("table", "redis")]
     return [change for change in stored if not is_among(change.table, written)]

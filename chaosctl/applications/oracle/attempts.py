@@ -87,15 +87,15 @@ def _is_undone(case: Case) -> bool:
 
 def _before_retry(case: Case) -> Case | None:
     trial = case.trial
-    if trial.changes_before_retry is None or trial.race:
+    if trial.first_attempt.changes is None or trial.race:
         return None
-    return Case(replace(trial, answers=trial.answers[:1], changes=trial.changes_before_retry), case.normal)
+    return Case(replace(trial, answers=trial.answers[:1], changes=trial.first_attempt.changes), case.reference)
 
 
 def _is_polled(first: Case, once: Fit) -> bool:
     """Return whether a program polls a row that may show it the work. An old row that looks finished does not."""
     rows = [row for row in first.trial.changes if row.verb == "new" or first.request.is_async] + once.rows.surplus
-    return any(is_among(row.table, first.normal.warm_up.polled) for row in rows if not row.is_foreign)
+    return any(is_among(row.table, first.reference.warm_up.polled) for row in rows if not row.is_foreign)
 
 
 def _is_handed_on(first: Case) -> bool:
@@ -106,7 +106,7 @@ def _is_handed_on(first: Case) -> bool:
     hit = when.get("from"), when.get("to"), when.get("message"), when.get("nth", 1)
     is_commit_left = False
     for each in reversed(first.request.messages):
-        is_commit_left |= each.commits and not each.is_answer and first.normal.warm_up.role_of(each.source) == "api"
+        is_commit_left |= each.commits and not each.is_answer and first.reference.warm_up.role_of(each.source) == "api"
         if (each.source, each.dest, each.label, each.nth) == hit:
             return not is_commit_left
     return True

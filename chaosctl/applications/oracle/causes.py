@@ -140,7 +140,7 @@ def _ends(trial: Trial) -> list[str]:
 
 
 def _stall(trial: Trial, symptom: Symptom) -> str:
-    if symptom.kind == "race" and trial.expired_lock:
+    if symptom.kind == "race" and trial.hold.expired_lock:
         return "expired lock"
     return "stale leader" if symptom.kind in ("doubled", "race") and trial.has_stalled_leader else ""
 

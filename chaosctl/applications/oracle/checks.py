@@ -22,7 +22,7 @@ Name = Literal[
     "stuck before",
     "others harmed",
     "others changed",
-    "no samples",
+    "no reference runs",
     "too much",
     "too little",
     "unfinished",
@@ -67,13 +67,15 @@ def find_anomalies(case: Case) -> Iterator[Anomaly]:
     groups: list[list[Check]] = [[gives_up_on_stubs, recovers]]
     if trial.in_doubt:  # Its data is undecided, and its locks may stop any request.
         groups = [[ends_its_branches]]
-    elif trial.answers and not (trial.missed or trial.fault.get("burst")):  # A burst tests only the recovery.
-        own_work: list[Check] = [ends_like_a_sample]
+    elif trial.answers and not (
+        trial.not_injected_reason or trial.fault.get("burst")
+    ):  # A burst tests only the recovery.
+        own_work: list[Check] = [ends_like_a_reference_run]
         if trial.race and len(trial.answers) == 2:
-            own_work += [keeps_values_apart, hides_deadlocks, refuses_no_valid_request, has_one_winner]
+            own_work += [generated_values_unique, hides_deadlocks, refuses_no_valid_request, has_one_winner]
             own_work += [keeps_answers_apart, answers_like_an_order]
         own_work += [does_what_it_claims, undoes_what_it_refuses, has_usual_traits]
-        groups += [[spares_other_requests], own_work, [leaves_no_doubt], [has_usual_counts]]
+        groups += [[no_collateral_writes], own_work, [leaves_no_doubt], [has_usual_counts]]
     groups += [[serves_later_requests], [passes_scenario]]
     for group in groups:
         if anomaly := next(filter(None, (check(case) for check in group)), None):
@@ -85,10 +87,10 @@ def find_anomalies(case: Case) -> Iterator[Anomaly]:
 
 def gives_up_on_stubs(case: Case) -> Anomaly | None:
     """No program waits for ever for the answer of a stub."""
-    if not case.trial.hung_s:
+    if not case.trial.hold.hung_s:
         return None
     program, stub = (str(case.trial.fault.get("when", {}).get(end, "a service")) for end in ("to", "from"))
-    return Anomaly("no timeout", [stub], {"program": program, "seconds": case.trial.hung_s})
+    return Anomaly("no timeout", [stub], {"program": program, "seconds": case.trial.hold.hung_s})
 
 
 def ends_its_branches(case: Case) -> Anomaly | None:
@@ -101,12 +103,12 @@ def recovers(case: Case) -> Anomaly | None:
     """After the fault, new requests are served."""
     if case.trial.outage is None:
         return None
-    return Anomaly("stuck before" if case.trial.missed else "stuck")
+    return Anomaly("stuck before" if case.trial.not_injected_reason else "stuck")
 
 
 def serves_later_requests(case: Case) -> Anomaly | None:
     """After the fault, new requests do what they did before it."""
-    later = case.trial.later_sample
+    later = case.trial.later_run
     if later is None or (model := case.model(later.requests, later.race)) is None:
         return None
     usual = case.scope.own(model.changes)
@@ -117,13 +119,13 @@ def serves_later_requests(case: Case) -> Anomaly | None:
 
 def passes_scenario(case: Case) -> Anomaly | None:
     """The user's own assertions hold."""
-    return None if case.trial.scenario_output is None else Anomaly("scenario fails")
+    return None if case.trial.scenario.failure_output is None else Anomaly("scenario fails")
 
 
 # Other requests.
 
 
-def spares_other_requests(case: Case) -> Anomaly | None:
+def no_collateral_writes(case: Case) -> Anomaly | None:
     """Rows of earlier requests change only as they do without a fault."""
     rows = case.scope.of_others(case.trial.changes)
     if not all(_may_be_upkeep(row, case) for row in rows):
@@ -133,7 +135,7 @@ def spares_other_requests(case: Case) -> Anomaly | None:
 
 def _may_be_upkeep(row: Change, case: Case) -> bool:
     """A timer may be due where a program polls, and a program that starts may bring old rows up to date."""
-    warm_up = case.normal.warm_up
+    warm_up = case.reference.warm_up
     is_crash = case.trial.fault.get("kind") == "crash"
     if is_crash and row.verb == "changed" and warm_up.role_of(str(case.trial.fault.get("target"))) != "server":
         return True
@@ -143,10 +145,10 @@ def _may_be_upkeep(row: Change, case: Case) -> bool:
 # The request's own work.
 
 
-def ends_like_a_sample(case: Case) -> Anomaly | None:
+def ends_like_a_reference_run(case: Case) -> Anomaly | None:
     """The changes are those of one ending."""
     if not case.fits:
-        return Anomaly("no samples")
+        return Anomaly("no reference runs")
     ending, usual, wrong, _doubtful, _remarks, abort = case.fits[0]
     if not wrong.changes:
         return None
@@ -166,7 +168,7 @@ def ends_like_a_sample(case: Case) -> Anomaly | None:
 def _is_more(surplus: list[Change], missing: list[Change], case: Case) -> bool:
     """Return whether rows have moved in their usual direction, but further. Unfinished jobs are late, however many."""
     if len(surplus) != len(missing):
-        return len(surplus) > len(missing) and not is_among(missing[0].table, case.normal.warm_up.polled)
+        return len(surplus) > len(missing) and not is_among(missing[0].table, case.reference.warm_up.polled)
     for path in {
         path for pair in zip(surplus, missing, strict=True) for path in case.comparison.different_paths(*pair)
     }:
@@ -182,13 +184,13 @@ def does_what_it_claims(case: Case) -> Anomaly | None:
         return None
     name, last = case.request.name, case.trial.answers[-1]
     # With the status of the first, as in GraphQL, that answer looks like any other error.
-    seconds = [each.answers[1] for each in case.normal.samples_of([name, name], "twice")]
+    seconds = [each.answers[1] for each in case.reference.runs_of([name, name], "twice")]
     is_done = len(case.trial.answers) > 1 and last.status != case.request.status and is_like(last, seconds)
     return Anomaly("claims work", ["answers"]) if case.ends_with_other_success or is_done else None
 
 
 def undoes_what_it_refuses(case: Case) -> Anomaly | None:
-    """A refusal that no sample explains tells the client that nothing has happened."""
+    """A refusal that no reference run explains tells the client that nothing has happened."""
     if (
         not (case.fits and case.found)
         or case.fits[0].ending not in _WITH_WORK
@@ -219,7 +221,7 @@ def leaves_no_doubt(case: Case) -> Anomaly | None:
 
 
 def has_usual_counts(case: Case) -> Anomaly | None:
-    """Where the number of new rows varies, it stays within that of the samples."""
+    """Where the number of new rows varies, it stays within that of the reference runs."""
     found = by_kind(case.found)
     for kind, counts in sorted(case.comparison.unsteady.items()) if case.fits else ():
         count, fewest = len(found[kind]), 0 if all(case.has_failed) else min(counts)
@@ -240,7 +242,7 @@ def has_usual_traits(case: Case) -> Anomaly | None:
 # Races.
 
 
-def keeps_values_apart(case: Case) -> Anomaly | None:
+def generated_values_unique(case: Case) -> Anomaly | None:
     """A value that is new for each request, such as the number of an invoice, is so in a race too."""
     if not case.fits or case.fits[0].ending is not Ending.SERIAL:
         return None
@@ -263,7 +265,7 @@ def _repeats(path: str, rows: list[Change]) -> int:
 
 
 def _is_unique(kind: Kind, path: str, case: Case) -> bool:
-    """Return whether a value varies, and no two samples have the same."""
+    """Return whether a value varies, and no two reference runs have the same."""
     values = [value for rows in case.comparison.rows(kind) for value in set(_values(path, rows))]
     return not case.comparison.is_whole(kind, path) and len(set(values)) == len(values)
 
@@ -272,7 +274,7 @@ def hides_deadlocks(case: Case) -> Anomaly | None:
     """A deadlock is retried, or refused like any other conflict."""
     answers = zip(case.trial.answers, case.has_failed, strict=True)
     is_shown = any(has_failed and not answer.is_refusal for answer, has_failed in answers)
-    return Anomaly("deadlock") if case.trial.has_deadlock and is_shown else None
+    return Anomaly("deadlock") if case.trial.observation.has_deadlock and is_shown else None
 
 
 def refuses_no_valid_request(case: Case) -> Anomaly | None:
@@ -293,8 +295,8 @@ def has_one_winner(case: Case) -> Anomaly | None:
     answers = case.trial.answers
     if not all(case.orders) or any(answer.is_refusal for answer in answers):
         return None
-    firsts = [[sample.answers[0] for sample in samples] for samples in case.orders]
-    seconds = [samples[0].answers[1] for samples in case.orders]
+    firsts = [[reference_run.answers[0] for reference_run in reference_runs] for reference_runs in case.orders]
+    seconds = [reference_runs[0].answers[1] for reference_runs in case.orders]
     if not all(map(is_like, answers, firsts)) or not all(map(_is_turned_down, seconds, firsts[::-1])):
         return None
     is_alike = case.trial.race == "twice" and answers[0].digest == answers[1].digest
@@ -302,7 +304,7 @@ def has_one_winner(case: Case) -> Anomaly | None:
 
 
 def _is_turned_down(second: Answer, if_first: Sequence[Answer]) -> bool:
-    """Return whether the later request of a sample was refused: by its status, or by its shape with the same status."""
+    """Return whether the later request of a reference run was refused: by its status, or by its shape with the same status."""
     return second.is_refusal or (second.status == if_first[0].status and not is_like(second, if_first))
 
 
@@ -311,8 +313,8 @@ def keeps_answers_apart(case: Case) -> Anomaly | None:
     first, second = case.trial.answers
     if case.trial.race != "two-users" or first != second or any(case.has_failed) or not case.orders[0]:
         return None
-    samples = case.orders[0] + case.normal.samples_of(case.trial.requests[:1])
-    answers = [answer for sample in samples for answer in sample.answers]
+    reference_runs = case.orders[0] + case.reference.runs_of(case.trial.requests[:1])
+    answers = [answer for reference_run in reference_runs for answer in reference_run.answers]
     digests = {answer.digest for answer in answers if (answer.status, answer.shape) == (first.status, first.shape)}
     return Anomaly("same answer", ["answers"]) if len(digests) == len(answers) else None
 

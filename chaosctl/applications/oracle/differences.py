@@ -1,4 +1,4 @@
-"""Words a mismatch, as the lines of a table that shows a trial beside a sample."""
+"""Words a mismatch, as the lines of a table that shows a trial beside a reference run."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -18,7 +18,7 @@ MAX_SHOWN_CHARS = 70
 MAX_NAMES = 3
 
 Trend = Literal["less", "more", "other"]
-"""Whether a trial has less of the usual work than a sample, more of it, or something else."""
+"""Whether a trial has less of the usual work than a reference run, more of it, or something else."""
 
 
 class Difference(msgspec.Struct, frozen=True):
@@ -30,12 +30,12 @@ class Difference(msgspec.Struct, frozen=True):
     found: str
     usual: str
     sentence: str
-    """With `{}` for the words that introduce the sample."""
+    """With `{}` for the words that introduce the reference run."""
     trend: Trend = "other"
 
 
 def differences_of(mismatch: Mismatch, usual: Sequence[Change], case: Case) -> list[Difference]:
-    """Return the lines, the most telling first. `usual` are all changes of the sample."""
+    """Return the lines, the most telling first. `usual` are all changes of the reference run."""
     comparison = case.comparison
     surplus, missing, totals = by_kind(mismatch.surplus), by_kind(mismatch.missing), by_kind(usual)
     tables = case.in_order(change.table for change in mismatch.changes)

@@ -7,7 +7,7 @@
     together    one of the two orders
 
 A request with `retries` or an idempotency key must always end like once. One that fails may also have changed nothing.
-A request *fails* if it does not get the answer that its samples got, whatever that is.
+A request *fails* if it does not get the answer that its reference runs got, whatever that is.
 If a trial ends in none of these ways, some of its attempts may be undone (`undone.py`).
 """
 
@@ -18,10 +18,10 @@ from functools import cached_property
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.states import States
-from chaosctl.applications.oracle.tolerances import Excuses
+from chaosctl.applications.oracle.tolerances import Tolerances
 from chaosctl.applications.oracle.undone import Abort, Attempt, abort_in, overtaken_work
-from chaosctl.applications.records.trials import Answer, Change, Sample, Trial
-from chaosctl.applications.reference.behavior import Normal, is_among, is_like
+from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial
+from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among, is_like
 from chaosctl.applications.reference.comparison import Mismatch
 
 OVERTAKEN = "{1} can stop {0} before its work, and then leaves out its own"
@@ -66,22 +66,22 @@ class Case:
     """A trial beside what is normal. The checks share what it derives."""
 
     trial: Trial
-    normal: Normal
+    reference: ReferenceBehavior
 
     def __post_init__(self) -> None:
         trial = self.trial
-        self.request = self.normal.warm_up.request(trial.requests[0])
-        self.scope = self.normal.scope(trial.requests)
+        self.request = self.reference.warm_up.request(trial.requests[0])
+        self.scope = self.reference.scope(trial.requests)
         self.comparison = self.scope.comparison(trial.race or ("twice" if len(trial.answers) > 1 else None))
         self.found = self.scope.own(trial.changes)
 
     # Answers.
 
     @cached_property
-    def orders(self) -> list[list[Sample]]:
-        """The samples of a race: with the request that is held first, and with the other first."""
+    def orders(self) -> list[list[ReferenceRun]]:
+        """The reference runs of a race: with the request that is held first, and with the other first."""
         requests = self.trial.requests
-        return [self.normal.samples_of(names, self.trial.race) for names in (requests, requests[::-1])]
+        return [self.reference.runs_of(names, self.trial.race) for names in (requests, requests[::-1])]
 
     def serial_answers(self, position: int) -> list[Answer]:
         """Return what one request of a race gets if it comes first or second."""
@@ -96,7 +96,7 @@ class Case:
             request = self.trial.requests[position if self.trial.race else 0]
             # In a race, the second request may succeed in another way than the first.
             is_second = self.trial.race and not answer.is_refusal and is_like(answer, self.serial_answers(position))
-            failed.append(self.normal.has_failed(request, answer) and not is_second)
+            failed.append(self.reference.has_failed(request, answer) and not is_second)
         return failed
 
     @property
@@ -107,13 +107,13 @@ class Case:
 
     def has_lost_lock(self, position: int) -> bool:
         """Return whether a request of a race was held until its lock expired. It may then be refused in any way."""
-        return position == 0 and bool(self.trial.expired_lock)
+        return position == 0 and bool(self.trial.hold.expired_lock)
 
     # Changes.
 
     @cached_property
     def fits(self) -> list[Fit]:
-        """One for each ending, the closest first. Empty if the samples are missing."""
+        """One for each ending, the closest first. Empty if the reference runs are missing."""
         endings = list(self._endings())
         if endings and all(self.has_failed):
             endings.append((Ending.NOTHING, []))
@@ -128,21 +128,21 @@ class Case:
         return fits
 
     def fit(self, ending: Ending, found: list[Change], usual: list[Change]) -> Fit:
-        restart = self.scope.own(self.normal.restarts.get(str(self.trial.fault.get("target")), []))
+        restart = self.scope.own(self.reference.restarts.get(str(self.trial.fault.get("target")), []))
         surplus, missing = self.comparison.mismatch(found, usual)
-        excuses = Excuses(self.trial, usual, self.normal.warm_up, self.scope, self.comparison)
-        mismatch, remarks = excuses.apply(Mismatch(self.comparison.without(surplus, restart), missing))
-        wrong = excuses.without_doubts(mismatch)
+        tolerances = Tolerances(self.trial, usual, self.reference.warm_up, self.scope, self.comparison)
+        mismatch, remarks = tolerances.apply(Mismatch(self.comparison.without(surplus, restart), missing))
+        wrong = tolerances.without_doubts(mismatch)
         doubtful = mismatch.without(wrong.changes).surplus
         wrong.surplus.extend(row for row in doubtful if not row.expires and self.unfinished(row))
         return Fit(ending, usual, wrong, mismatch.without(wrong.changes), remarks)
 
-    def model(self, requests: Sequence[str], race: str | None = None) -> Sample | None:
-        return self.normal.model(requests, race, self.trial.sample_count)
+    def model(self, requests: Sequence[str], race: str | None = None) -> ReferenceRun | None:
+        return self.reference.model(requests, race, self.trial.injection.reference_run_count)
 
     def in_order(self, tables: Iterable[str]) -> list[str]:
         """Return each of these once, as the requests write them. The main work mostly comes before its records."""
-        messages = [each for name in self.trial.requests for each in self.normal.warm_up.request(name).messages]
+        messages = [each for name in self.trial.requests for each in self.reference.warm_up.request(name).messages]
         written = list(dict.fromkeys(name for message in messages for name in message.writes))
 
         def position(table: str) -> int:
@@ -164,7 +164,7 @@ class Case:
         trial = self.trial
         orders = [self.model(names, trial.race) for names in (trial.requests, trial.requests[::-1])]
         # Many libraries raise an error at the release of an expired lock. That takes no write back.
-        is_void = [each and not (trial.has_stale_write and n == 0) for n, each in enumerate(self.has_failed)]
+        is_void = [each and not (trial.hold.has_stale_write and n == 0) for n, each in enumerate(self.has_failed)]
         for order, has_other_failed in zip(orders, is_void[::-1], strict=False):
             alone = order if trial.race == "together" else self.model(trial.requests[:1])
             if has_other_failed and alone:
@@ -177,7 +177,7 @@ class Case:
 
     @cached_property
     def states(self) -> dict[str, States]:
-        every = {name: States(self.normal, name, self.trial) for name in set(self.trial.requests)}
+        every = {name: States(self.reference, name, self.trial) for name in set(self.trial.requests)}
         return {name: states for name, states in sorted(every.items()) if states.is_known}
 
     def unfinished(self, row: Change) -> list[str]:
@@ -213,7 +213,7 @@ class Case:
                 is_promised = is_acknowledged and name not in states.aborting
                 # A request that is over when it answers, and has a status for giving up, must use that.
                 can_refuse = any(map(states.is_refused, states.aborting))
-                if is_promised and can_refuse and not self.normal.warm_up.request(name).is_async:
+                if is_promised and can_refuse and not self.reference.warm_up.request(name).is_async:
                     continue
                 is_beside = done >= len(self.trial.answers)
                 context = ", after a success" if is_promised else ", beside its work" if is_beside else ""
@@ -250,7 +250,7 @@ def _explains_more(undone: Fit, other: Fit) -> bool:
     return not undone.wrong.changes and undone.distance < other.distance
 
 
-def _lets_winners_win(order: Sample | None, answers: Sequence[Answer]) -> bool:
+def _lets_winners_win(order: ReferenceRun | None, answers: Sequence[Answer]) -> bool:
     """Return whether an order refuses none of the requests that have succeeded in a race."""
     pairs = zip(order.answers if order else (), answers, strict=False)
     return all(raced.is_refusal or raced.is_error for usual, raced in pairs if usual.is_refusal)

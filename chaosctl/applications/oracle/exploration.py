@@ -30,11 +30,12 @@ from chaosctl.applications.oracle.accounting import Account
 from chaosctl.applications.oracle.differences import names_text
 from chaosctl.applications.oracle.findings import count_endings, findings_of
 from chaosctl.applications.oracle.holds import not_outlasted
-from chaosctl.applications.oracle.judge import Judge, Judgement, judge_trials
+from chaosctl.applications.oracle.judge import Judgement, judge_trials
 from chaosctl.applications.oracle.places import with_places
 from chaosctl.applications.oracle.takeovers import takeover_remarks, untested_failovers
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding, Search, SearchRun, TriedRequest
 from chaosctl.applications.records.trials import KnownRequest, Trial, WarmUp, route_of
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.support.errors import ExitCode
 
@@ -113,7 +114,7 @@ def _has_finished(run: StoredRun) -> bool:
 
 
 def _counting(
-    search: Search, runs: Sequence[StoredRun], judged: list[tuple[Judge, list[Judgement]]]
+    search: Search, runs: Sequence[StoredRun], judged: list[tuple[ReferenceBehavior, list[Judgement]]]
 ) -> tuple[Search, list[list[Judgement]]]:
     """Return the search with only the trials that count, and those of each run."""
     entries, counted = [], []
@@ -150,7 +151,7 @@ def _decide(
 
 
 def _checks_of_search(
-    search: Search, runs: Sequence[StoredRun], judged: list[tuple[Judge, list[Judgement]]]
+    search: Search, runs: Sequence[StoredRun], judged: list[tuple[ReferenceBehavior, list[Judgement]]]
 ) -> list[CheckResult]:
     checks: list[CheckResult] = []
     for entry, run, (_judge, recorded) in zip(search.runs, runs, judged, strict=True):
@@ -213,7 +214,7 @@ def _remarks(judgements: Iterable[Judgement]) -> list[str]:
 
 
 def _count_tried(trials: list[Trial]) -> int:
-    return sum(not (trial.missed or trial.is_follow_up) for trial in trials)
+    return sum(not (trial.not_injected_reason or trial.is_follow_up) for trial in trials)
 
 
 def _timers_not_outlasted(judgements: list[Judgement]) -> Iterator[str]:
@@ -228,8 +229,10 @@ def _not_tried(search: Search, trials: list[Trial]) -> dict[str, list[str]]:
     for entry in search.plan:
         if (trial := ran.get(entry.name)) is None:
             names[_why_left(search)].append(entry.name)
-        elif trial.missed and not (trial.is_serialized and entry.fallback and entry.fallback.name in planned):
-            names[f"did not happen: {trial.missed}"].append(entry.name)
+        elif trial.not_injected_reason and not (
+            trial.injection.is_serialized and entry.fallback and entry.fallback.name in planned
+        ):
+            names[f"did not happen: {trial.not_injected_reason}"].append(entry.name)
     return dict(names)
 
 
@@ -246,7 +249,7 @@ def _tried_requests(search: Search, warm_up: WarmUp, judgements: list[Judgement]
             planned.add(name)
             if (trial := trials.get(entry.name)) is None:
                 rows[name].left += 1
-            elif not trial.missed:
+            elif not trial.not_injected_reason:
                 rows[name].races += bool(trial.race)
                 rows[name].faults += not trial.race
     return [row for name, row in rows.items() if name in planned]
@@ -258,19 +261,25 @@ def _missing_trials(search: Search, judgements: list[Judgement]) -> Iterator[str
         yield f"{count_text(left, 'trial')} {_why_left(search)}."
     elif not (search.plan or search.why_stopped):
         yield "No trial was planned: chaosctl saw no request that changes data. Add such a request to the scenario."
-    elif all(trial.missed for trial in trials.values()):
+    elif all(trial.not_injected_reason for trial in trials.values()):
         yield "No trial was run."
 
 
 def _missed_trials(search: Search, judgements: list[Judgement]) -> Iterator[str]:
     trials = {each.trial.name: each.trial for each in judgements}
     ran = [(entry, trials[entry.name]) for entry in search.plan if entry.name in trials]
-    covered = {entry.covers for entry, trial in ran if not trial.missed or trial.is_serialized} | {""}
+    covered = {
+        entry.covers for entry, trial in ran if not trial.not_injected_reason or trial.injection.is_serialized
+    } | {""}
     for entry, trial in ran:
         if entry.covers not in covered:
             covered.add(entry.covers)  # One sentence is enough for all its trials.
-            yield f"A trial did not happen: {entry.name}. The reason: {trial.missed}."
-    yield from dict.fromkeys(f"The changes could not be read: {each.unread}" for each in trials.values() if each.unread)
+            yield f"A trial did not happen: {entry.name}. The reason: {trial.not_injected_reason}."
+    yield from dict.fromkeys(
+        f"The changes could not be read: {each.observation.read_error}"
+        for each in trials.values()
+        if each.observation.read_error
+    )
 
 
 def _gaps_of_run(run: StoredRun) -> Iterator[str]:
@@ -280,10 +289,10 @@ def _gaps_of_run(run: StoredRun) -> Iterator[str]:
 def _not_raced(search: Search, tested: list[KnownRequest], judgements: list[Judgement]) -> Iterator[str]:
     why_by_pair = {(request.name, other): why for request in tested for other, why in request.neighbours.items() if why}
     races = [each.trial for each in judgements if each.trial.race]
-    raced = {frozenset(trial.requests) for trial in races if not trial.missed}
+    raced = {frozenset(trial.requests) for trial in races if not trial.not_injected_reason}
     for trial in races:
         if frozenset(trial.requests) not in raced and not search.why_stopped:
             raced.add(frozenset(trial.requests))
-            why_by_pair[trial.requests[0], trial.requests[1]] = trial.missed
+            why_by_pair[trial.requests[0], trial.requests[1]] = trial.not_injected_reason
     for (first, second), why in why_by_pair.items():
         yield f"{first} could not be raced with {'itself' if first == second else second}: {why}."

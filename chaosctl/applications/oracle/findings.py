@@ -12,10 +12,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from chaosctl.applications.oracle.causes import Cause, Suspect, group_by_cause, keys_of, open_suspect, suspect_of
-from chaosctl.applications.oracle.judge import Judge, Judgement
+from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.symptoms import Symptom
 from chaosctl.applications.records.exploration import Finding, Search
 from chaosctl.applications.records.trials import WarmUp
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 
 MAX_ROWS = 12
 
@@ -24,7 +25,7 @@ _Repeated = Mapping[str, Suspect | None]
 
 
 def findings_of(
-    search: Search, judged: Sequence[tuple[Judge, list[Judgement]]], accept: Collection[str]
+    search: Search, judged: Sequence[tuple[ReferenceBehavior, list[Judgement]]], accept: Collection[str]
 ) -> tuple[list[Finding], Counter[str]]:
     """Return the findings, the worst first, and the number of trials for each key of `accept`."""
     suspects: list[Suspect] = []
@@ -38,7 +39,7 @@ def findings_of(
             suspect = suspect and replace(suspect, run=number, position=position)
             if not search.runs[number].repeats:
                 suspects += filter(None, [suspect])
-            elif not trial.missed:
+            elif not trial.not_injected_reason:
                 repeated[trial.name] = suspect or repeated.get(trial.name)
 
     shown = list(_after_repetitions(suspects, repeated))
@@ -59,7 +60,7 @@ def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Coll
     return dict(counts)
 
 
-def _suspect(judgement: Judgement, judge: Judge, accept: Collection[str]) -> Suspect | None:
+def _suspect(judgement: Judgement, judge: ReferenceBehavior, accept: Collection[str]) -> Suspect | None:
     """Return the symptom that is open, or else the first that is accepted."""
     first = suspect_of(judgement.trial, judgement.symptom, judge.warm_up) if judgement.symptom else None
     return open_suspect(judgement, judge.warm_up, accept) or first

@@ -38,7 +38,7 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
     trial = events_of(recording, TrialEnded)[finding.trial].trial
     hops = [step for step in trial_flow(recording, finding.trial, finding.subjects).steps if isinstance(step, Hop)]
     calls = [hop for hop in hops if not hop.is_answer and hop.sender != CLIENT]
-    is_logged = len(hops) == len(set(trial.messages))  # The log of a run that was killed may end early.
+    is_logged = len(hops) == len(set(trial.observation.messages))  # The log of a run that was killed may end early.
     usual = _usual_messages(trial, recording) if calls and is_logged else []
     crashed = trial.fault.get("target") if trial.fault.get("kind") == "crash" else None
     if usual and trial.fault.get("kind") == "crash":
@@ -58,7 +58,7 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
 def _usual_messages(trial: Trial, recording: Recording) -> list[UsualMessage]:
     """Return none unless the trial has one request, with all its messages."""
     warm_ups = events_of(recording, WarmedUp)
-    if trial.race or trial.fault.get("burst") or len(trial.messages) >= MAX_TRIAL_MESSAGES or not warm_ups:
+    if trial.race or trial.fault.get("burst") or len(trial.observation.messages) >= MAX_TRIAL_MESSAGES or not warm_ups:
         return []
     return warm_ups[-1].warm_up.request(trial.requests[0]).messages
 
@@ -200,7 +200,7 @@ def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> 
     trials += [event.trial for each in recordings for event in events_of(each, ResetTried)]
     logged: list[LoggedTrace] = []
     known: set[StackFrame] = set()
-    for trace, occasion in _traces(trial, names, [each for each in trials if not each.missed]):
+    for trace, occasion in _traces(trial, names, [each for each in trials if not each.not_injected_reason]):
         if new := [position for position, frame in enumerate(trace.frames) if frame not in known]:
             logged.append(LoggedTrace(trace.service, trace.error, trace.frames[: new[-1] + 1], occasion))
             known.update(trace.frames)
@@ -212,8 +212,8 @@ def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tup
     for other in others:
         if other.fault == trial.reset_for_stacks:
             yield from ((trace, "after a reset at the same message") for trace in _at_fault(other))
-    yield from ((trace, "in this trial") for trace in _at_fault(trial) + trial.stacks)
-    yield from ((trace, "during the retry") for trace in trial.retry_stacks)
+    yield from ((trace, "in this trial") for trace in _at_fault(trial) + trial.stacks.first_attempt)
+    yield from ((trace, "during the retry") for trace in trial.stacks.retries)
     for other in others:
         if other.name in names and other.fault.get("kind") == "reset":
             yield from ((trace, "in another trial of this finding") for trace in _at_fault(other))
@@ -222,4 +222,4 @@ def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tup
 def _at_fault(trial: Trial) -> list[StackTrace]:
     """Return the first trace of the program whose message was hit, if any."""
     when = trial.fault.get("when", {})
-    return [trace for trace in trial.stacks if trace.service in (when.get("from"), when.get("to"))][:1]
+    return [trace for trace in trial.stacks.first_attempt if trace.service in (when.get("from"), when.get("to"))][:1]

@@ -45,11 +45,11 @@ def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
 
 def _for_hold(symptom: Symptom, trial: Trial) -> str:
     """A late message tells more about the mistake than its damage does."""
-    if symptom.kind in ("race", "doubled") and (trial.expired_lock or trial.has_stalled_leader):
+    if symptom.kind in ("race", "doubled") and (trial.hold.expired_lock or trial.has_stalled_leader):
         return _FENCING
     if symptom.kind == "doubled" and trial.is_failover and not trial.hits_active_replica:
         return _ONE_LEADER
-    if symptom.kind in ("not undone", "unfinished") and trial.until == "compensation" and not trial.not_outlasted:
+    if symptom.kind in ("not undone", "unfinished") and trial.until == "compensation" and not trial.hold.not_outlasted:
         return _BARRIER
     return _CURSOR if symptom.kind == "race" and trial.until == "poll" else ""
 

@@ -7,10 +7,11 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, unte
 from chaosctl.applications.oracle.accounting import unread_stores
 from chaosctl.applications.oracle.causes import Suspect, accept_line, suspect_of
 from chaosctl.applications.oracle.holds import not_outlasted
-from chaosctl.applications.oracle.judge import Judge, judge_trials
+from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.symptoms import DEADLINE_ADVICE
 from chaosctl.applications.oracle.takeovers import takeover_remarks
 from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 
 
 class Changes:
@@ -49,12 +50,12 @@ def _report(suspects: list[Suspect]) -> CheckResult:
     return violated(why, *evidence, trials=len({each.name for each in suspects}))
 
 
-def _judge_coverage(judge: Judge, trials: list[Trial]) -> CheckResult:
-    if unread := next((trial.unread for trial in trials if trial.unread), ""):
+def _judge_coverage(judge: ReferenceBehavior, trials: list[Trial]) -> CheckResult:
+    if unread := next((trial.observation.read_error for trial in trials if trial.observation.read_error), ""):
         return untested(f"The changes could not be read: {unread}")
-    tried = [trial for trial in trials if not trial.missed]
+    tried = [trial for trial in trials if not trial.not_injected_reason]
     if not tried:
-        return untested(f"The trial did not happen: {trials[0].missed}." if trials else "No trial ran.")
+        return untested(f"The trial did not happen: {trials[0].not_injected_reason}." if trials else "No trial ran.")
     if gap := next(unread_stores(judge, [name for trial in tried for name in trial.requests]), ""):
         return untested(gap)
     if timer := next(filter(None, map(not_outlasted, tried)), ""):

@@ -1,20 +1,20 @@
 """What the values in a column say about a transaction. No rule knows a word.
 
     a value                                             means         such as
-    with which all samples end                          done          "confirmed"
-    that a sample or a trial writes and then replaces   unfinished    "trying", "cancelling"
+    with which all reference runs end                          done          "confirmed"
+    that a reference run or a trial writes and then replaces   unfinished    "trying", "cancelling"
     any other, in a column that has one for done        given up      "cancelled"
 
 Any constant looks like a word for done, a currency too. So a column is a *state* only if a value in it was seen to be
-replaced. A test may send one route twice, once to be turned down. The other sample then shows what is done.
+replaced. A test may send one route twice, once to be turned down. The other reference run then shows what is done.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 
-from chaosctl.applications.records.trials import Cell, Change, Moment, Sample, Trial, route_of
-from chaosctl.applications.reference.behavior import Normal
+from chaosctl.applications.records.trials import Cell, Change, Moment, ReferenceRun, Trial, route_of
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.rows import ENTRIES, ROW_REFERENCE
 
 Column = tuple[str, str]
@@ -24,16 +24,18 @@ _Values = defaultdict[Column, set[Cell]]
 class States:
     """Those of one request, by all that a run has recorded and by the trial that is judged."""
 
-    def __init__(self, normal: Normal, request: str, trial: Trial) -> None:
-        self._normal = normal
+    def __init__(self, reference: ReferenceBehavior, request: str, trial: Trial) -> None:
+        self._reference = reference
         self._trial = trial
-        self._route = [each.name for each in normal.warm_up.requests if route_of(each.name) == route_of(request)]
+        self._route = [each.name for each in reference.warm_up.requests if route_of(each.name) == route_of(request)]
         self._route = list(filter(self._staged, self._route))
         self.is_known = request in self._route
-        """Whether a sample was read at each commit. Otherwise an unfinished word would pass for an abort."""
+        """Whether a reference run was read at each commit. Otherwise an unfinished word would pass for an abort."""
         self._ends = {name: self._steady_values(name) for name in (request, *self._route)}
         self._passed = _passed_values(row for name in self._route for row in self.rows_of(name))
-        self._trials = [each for each in (*normal.trials, trial) if not each.race and each.requests[0] in self._route]
+        self._trials = [
+            each for each in (*reference.trials, trial) if not each.race and each.requests[0] in self._route
+        ]
 
         fullest = max(self._route, key=self._fullness, default=request)
         self.aborting = [name for name in self._route if self._gives_up(name, fullest)]
@@ -45,23 +47,23 @@ class States:
         self.done |= self._own_arguments(request)
 
     def of(self, request: str) -> "States":
-        return States(self._normal, request, self._trial)
+        return States(self._reference, request, self._trial)
 
     # Learning.
 
     def rows_of(self, request: str) -> list[Change]:
-        sample = self._staged(request)
-        return self._normal.scope([request]).own(sample.changes) if sample else []
+        reference_run = self._staged(request)
+        return self._reference.scope([request]).own(reference_run.changes) if reference_run else []
 
-    def _staged(self, request: str) -> Sample | None:
-        return next((each for each in self._normal.samples_of([request]) if each.has_stages), None)
+    def _staged(self, request: str) -> ReferenceRun | None:
+        return next((each for each in self._reference.runs_of([request]) if each.has_stages), None)
 
     def _steady_values(self, request: str) -> _Values:
-        scope = self._normal.scope([request])
-        samples = [_final_values(scope.own(each.changes)) for each in self._normal.samples_of([request])]
+        scope = self._reference.scope([request])
+        reference_runs = [_final_values(scope.own(each.changes)) for each in self._reference.runs_of([request])]
         steady: _Values = defaultdict(set)
-        for column, values in samples[0].items() if samples else ():
-            if all(each.get(column) == values for each in samples):
+        for column, values in reference_runs[0].items() if reference_runs else ():
+            if all(each.get(column) == values for each in reference_runs):
                 steady[column] = values
         return steady
 
@@ -83,7 +85,7 @@ class States:
         ]
 
     def is_refused(self, request: str) -> bool:
-        return self._normal.samples_of([request])[0].answers[0].is_refusal
+        return self._reference.runs_of([request])[0].answers[0].is_refusal
 
     def _fullness(self, request: str) -> tuple[bool, int]:
         """An abort may add more rows than a success, but it leaves fewer of the old ones changed."""
@@ -126,13 +128,15 @@ class States:
         is_replaced = any(values.get(column, set()) - {None} for values in (self._passed, self._replaced))
         return bool(self.done[column]) and (is_replaced or any(row.passed.get(path, ())))
 
-    def is_sampled(self, row: Change, path: str) -> bool:
+    def has_reference_runs(self, row: Change, path: str) -> bool:
         """Return whether an abort without any fault ends with this value too."""
         return any(row.cells[path][1] in self._ends[name][row.table, path] for name in self.aborting)
 
-    def is_sampled_alone(self, row: Change, path: str) -> bool:
+    def has_runs_alone(self, row: Change, path: str) -> bool:
         """Return whether that abort needs no other row to undo this one."""
-        return self.is_sampled(row, path) and all(self._is_single_row(name, row.table) for name in self.aborting)
+        return self.has_reference_runs(row, path) and all(
+            self._is_single_row(name, row.table) for name in self.aborting
+        )
 
     def unfinished(self, row: Change) -> list[str]:
         """Return the paths at which a row is on its way. A number in an old row is an amount."""
@@ -158,7 +162,7 @@ class States:
         return times + [path for path, value in values_in(row) if self._is_other_number(row, path, value)]
 
     def _is_other_number(self, row: Change, path: str, value: Cell) -> bool:
-        # A trial replaces any balance. So in an old row, a sample must have moved the number in steps.
+        # A trial replaces any balance. So in an old row, a reference run must have moved the number in steps.
         is_state = self.is_state(row, path) if row.verb == "new" else (row.table, path) in self._passed
         return isinstance(value, float) and is_state and self._is_other(row.table, path, value)
 

@@ -72,7 +72,7 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The tables, stubs and effects that are wrong."""
     differences: list[Difference] = []
     reference: str = ""
-    """The words for the sample in `differences`, such as "Without a fault"."""
+    """The words for the reference run in `differences`, such as "Without a fault"."""
     remains: str = ""
     """For a question about an abort: all that it leaves."""
     may_heal: bool = False
@@ -107,7 +107,7 @@ _WORDS: dict[Name, _Words] = {
     "others changed": _Words(
         "touches others", _OTHERS, "Is a timer or a restart meant to change {subjects} like that?"
     ),
-    "no samples": _Words("lost", "{sent}: it has no samples."),
+    "no reference runs": _Words("lost", "{sent}: it has no reference runs."),
     "too much": _Words("doubled", "{sent}: {difference}"),
     "too little": _Words("lost", "{sent}: {difference}"),
     "unfinished": _Words("unfinished", "{sent}: {state}. {difference}"),
@@ -192,7 +192,7 @@ def _may_heal(kind: SymptomKind, anomaly: Anomaly) -> bool:
 
 def _as_proven(symptom: Symptom, case: Case, tables: list[str]) -> Symptom:
     """Put the harm before the title, with the wrong tables: only the reader knows which of them matters most."""
-    if symptom.may_heal and (case.request.is_async or (case.normal.warm_up.polls and not case.trial.race)):
+    if symptom.may_heal and (case.request.is_async or (case.reference.warm_up.polls and not case.trial.race)):
         symptom.details.append(DEADLINE_ADVICE)
     where = f" ({names_text(list(dict.fromkeys(tables)))})" if len(set(tables)) > 1 else ""
     return replace(symptom, title=f"{symptom.harm}{where}. {symptom.title}") if symptom.harm else symptom
@@ -214,7 +214,7 @@ def _harm(anomaly: Anomaly, differences: list[Difference], case: Case) -> Harm |
 def _harm_to_rows(anomaly: Anomaly, differences: list[Difference], case: Case) -> Harm:
     if anomaly.name == "too much" and is_left_by_failure(anomaly.rows, case):
         return Harm.NOT_ATOMIC
-    tokens = set(map(".".join, case.normal.warm_up.tokens))
+    tokens = set(map(".".join, case.reference.warm_up.tokens))
     trends = {line.trend for line in differences if line.name not in tokens}
     if "more" not in trends and ("less" in trends or any(map(case.unfinished, anomaly.rows.surplus))):
         return Harm.LOST
@@ -266,7 +266,7 @@ def _differences(anomaly: Anomaly, case: Case) -> list[Difference]:
 
 
 def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
-    if anomaly.name == "no samples":
+    if anomaly.name == "no reference runs":
         return "They are lost."
     if anomaly.name == "in doubt" and trial.in_doubt and not trial.in_doubt.is_proven:
         return "chaosctl waited only briefly, because no recovery came in an earlier trial."
@@ -274,7 +274,7 @@ def _doubt(anomaly: Anomaly, symptom: Symptom, trial: Trial) -> str:
         return "No probe showed which one."
     if anomaly.name == "stuck" and trial.outage and not trial.outage.is_proven:
         return f"It may have sold out, or its work may be late. {LATE_ADVICE}"
-    why = trial.unread or (symptom.may_heal and trial.pending)
+    why = trial.observation.read_error or (symptom.may_heal and trial.waiting.pending)
     is_about_data = symptom.differences
     return f"It may be late: {why}. {LATE_ADVICE}" if why and is_about_data else ""
 
@@ -287,9 +287,11 @@ def _facts(anomaly: Anomaly, differences: list[Difference], case: Case) -> dict[
         "difference": differences[0].sentence.format(anomaly.ending) if differences else "",
         "sent": _how_sent(trial),
         "outage": "was stuck until restarted" if trial.outage and trial.outage.did_restart_help else "did not recover",
-        "assertion": failed_assertion(trial.scenario_output or []),
+        "assertion": failed_assertion(trial.scenario.failure_output or []),
         "statuses": " and ".join(answer.status for answer in trial.answers),
-        "serial": " and ".join(answer.status for sample in case.orders[0][:1] for answer in sample.answers),
+        "serial": " and ".join(
+            answer.status for reference_run in case.orders[0][:1] for answer in reference_run.answers
+        ),
     }
     return facts | dict(anomaly.facts)
 
@@ -298,8 +300,8 @@ def _details(anomaly: Anomaly, case: Case) -> list[str]:
     trial = case.trial
     if trial.outage and anomaly.name in ("stuck", "stuck before"):
         return [trial.outage.what]
-    if trial.scenario_output is not None and anomaly.name == "scenario fails":
-        return [f"{_how_sent(trial)}. The scenario went on, and printed:", *trial.scenario_output]
+    if trial.scenario.failure_output is not None and anomaly.name == "scenario fails":
+        return [f"{_how_sent(trial)}. The scenario went on, and printed:", *trial.scenario.failure_output]
     if anomaly.name in _ADVICE:
         return list(_ADVICE[anomaly.name])
     # A row less than after two requests looks like a correct retry, unless we show what was doubled.
@@ -325,7 +327,7 @@ def _how_sent(trial: Trial) -> str:
         "together": f"sent together with {trial.requests[-1]}",
         None: "sent again after an error" if len(trial.answers) > 1 else answered,
     }
-    stall = f", with a stall of {trial.held_s:.0f} s that outlasted its lock" if trial.expired_lock else ""
+    stall = f", with a stall of {trial.hold.held_s:.0f} s that outlasted its lock" if trial.hold.expired_lock else ""
     if trial.has_stalled_leader:
         stall = f", with a pause of the active {trial.fault.get('target')}"
     return f"{trial.requests[0]}, {how[trial.race]}{stall}"

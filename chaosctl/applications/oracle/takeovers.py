@@ -12,8 +12,8 @@ def takeover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
     """Yield the longest takeover for each program and kind of fault, or else the longest wait for one."""
     groups: defaultdict[tuple[str, str], list[Absence]] = defaultdict(list)
     for trial in trials:
-        if trial.absence and trial.hits_active_replica and not trial.missed:
-            groups[str(trial.fault.get("target")), _state(trial)].append(trial.absence)
+        if trial.injection.absence and trial.hits_active_replica and not trial.not_injected_reason:
+            groups[str(trial.fault.get("target")), _state(trial)].append(trial.injection.absence)
     for (name, state), absences in sorted(groups.items()):
         if times := [each.takeover_s for each in absences if each.takeover_s is not None]:
             yield f"{name}: another replica took over {max(times):.1f} s after the active one was {state}."
@@ -27,8 +27,8 @@ def untested_failovers(trials: list[Trial], warm_up: WarmUp) -> Iterator[str]:
     """Yield the failovers that were missed, and the programs that may have a leader and got none."""
     failovers = [trial for trial in trials if trial.is_failover]
     for trial in failovers:
-        if trial.missed:
-            yield f"The {'request after the ' * trial.is_follow_up}{trial.name}: {trial.missed}."
+        if trial.not_injected_reason:
+            yield f"The {'request after the ' * trial.is_follow_up}{trial.name}: {trial.not_injected_reason}."
     for name, service in warm_up.services.items():
         if service.may_have_leader and all(trial.fault.get("target") != name for trial in failovers):
             yield f"A failover of {name}. That needs a request for which it writes something in the background."
@@ -36,7 +36,7 @@ def untested_failovers(trials: list[Trial], warm_up: WarmUp) -> Iterator[str]:
 
 def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
     """Yield what a finding says about the replica that failed. `is_repeated` is whether too much work was done."""
-    if (absence := trial.absence) is None:
+    if (absence := trial.injection.absence) is None:
         return
     role = "standby" if trial.fault.get("standby") else "active replica"
     takeover = "" if absence.takeover_s is None else f" Another replica took over after {absence.takeover_s:.1f} s."

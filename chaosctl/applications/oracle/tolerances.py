@@ -1,4 +1,4 @@
-"""Sorts the differences between a trial and a sample. Each rule takes away only what it explains.
+"""Sorts the differences between a trial and a reference run. Each rule takes away only what it explains.
 
 An *excuse* follows from the recording: that difference is right. A *doubt* may be right or a bug, as a new row may be
 the log of an error or a refund beside delivered goods. The user is asked about those. All that is left is wrong.
@@ -18,8 +18,8 @@ Rule = Callable[[Mismatch], Iterator[Change]]
 
 
 @dataclass
-class Excuses:
-    """For one trial and one sample, whose changes are `usual`."""
+class Tolerances:
+    """For one trial and one reference run, whose changes are `usual`."""
 
     trial: Trial
     usual: list[Change]
@@ -41,10 +41,10 @@ class Excuses:
         }
         remarks = []
         for rule, remark in rules.items():
-            excused = list(rule(mismatch))
-            mismatch = mismatch.without(excused)
-            if excused and remark:
-                remarks.append(remark.format(", ".join(sorted({change.table for change in excused}))))
+            tolerated = list(rule(mismatch))
+            mismatch = mismatch.without(tolerated)
+            if tolerated and remark:
+                remarks.append(remark.format(", ".join(sorted({change.table for change in tolerated}))))
         return mismatch, remarks
 
     def without_doubts(self, mismatch: Mismatch) -> Mismatch:
@@ -86,8 +86,10 @@ class Excuses:
         for found, usual, paths in self._pairs(mismatch):
             if not found.newest_of:
                 continue
-            samples = [row for rows in self.comparison.rows(kind_of(found)) for row in rows]
-            rows_by_path = {path: [found, usual, *(row for row in samples if path in row.cells)] for path in paths}
+            reference_runs = [row for rows in self.comparison.rows(kind_of(found)) for row in rows]
+            rows_by_path = {
+                path: [found, usual, *(row for row in reference_runs if path in row.cells)] for path in paths
+            }
             if all(map(_names_newest_row, rows_by_path, rows_by_path.values())):
                 yield from (found, usual)
 
@@ -164,16 +166,16 @@ class Excuses:
             return
         replaced = set(map(kind_of, mismatch.missing))
         for change in mismatch.surplus:
-            if change.verb == "new" and kind_of(change) not in replaced and self._is_unlike_samples(change):
+            if change.verb == "new" and kind_of(change) not in replaced and self._is_unlike_reference_runs(change):
                 yield change
 
-    def _is_unlike_samples(self, change: Change) -> bool:
-        """Return whether no sample adds such a row, or the program has given it a word of its own after the fault."""
+    def _is_unlike_reference_runs(self, change: Change) -> bool:
+        """Return whether no reference run adds such a row, or the program has given it a word of its own after the fault."""
         kind = kind_of(change)
-        rows = [row for sample in self.comparison.rows(kind) for row in sample]
+        rows = [row for reference_run in self.comparison.rows(kind) for row in reference_run]
         if not rows:
             return True
-        is_marked = change.store == "mail" or is_among(change.table, self.trial.written_after_fault)
+        is_marked = change.store == "mail" or is_among(change.table, self.trial.first_attempt.written_after_fault)
         return any(
             isinstance(pair[1], str) and self.comparison.is_whole(kind, path) and pair not in cells_at(path, rows)
             for path, pair in change.cells.items()
@@ -189,7 +191,7 @@ class Excuses:
         return self.trial.has_broken_something and is_own_row and are_notes
 
     def _copies(self, mismatch: Mismatch) -> list[Change]:
-        """Return the surplus changes that look like one of the sample's."""
+        """Return the surplus changes that look like one of the reference run's."""
         new = [change for change in mismatch.surplus if change.verb == "new"]
         usual = set(map(self.comparison.signature, self.usual if new else ()))
         return [change for change in new if self.comparison.signature(change) in usual]

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from chaosctl.applications.oracle.aborts import Grade, Remains
 from chaosctl.applications.oracle.states import States
-from chaosctl.applications.records.trials import Change, Sample
+from chaosctl.applications.records.trials import Change, ReferenceRun
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
 
 MAX_ROWS = 150
@@ -25,7 +25,7 @@ class Abort(NamedTuple):
     """All that it leaves, for a line of `[expect.accept]`."""
     is_evident: bool = False
     new_words: frozenset[tuple[str, str]] = frozenset()
-    """Tables with a word at which no sample ends. Recovery may still replace it."""
+    """Tables with a word at which no reference run ends. Recovery may still replace it."""
 
 
 class Attempt(NamedTuple):
@@ -55,7 +55,7 @@ def abort_in(rows: Mismatch, attempt: Attempt, comparison: Comparison) -> Abort 
     if {kind_of(row) for row in remains.possible_records} & set(map(kind_of, missing)):
         return None  # The attempt that should be done has given up too.
 
-    wrong, doubtful = _beside_samples(remains, attempt)
+    wrong, doubtful = _beside_reference_runs(remains, attempt)
     new_words = frozenset(_new_words(remains, states))
     if (is_promised and new_words) or ((is_promised or attempt.is_internal) and not remains.records):
         doubtful = Mismatch(left, []).without(wrong).surplus
@@ -79,23 +79,23 @@ def _noted_pairs(rows: Mismatch, states: States, comparison: Comparison) -> Mism
 def _new_words(remains: Remains, states: States) -> Iterator[tuple[str, str]]:
     for row in remains.possible_records:
         for path in states.other_words(row) or states.other_signs(row):
-            if states.is_state(row, path) and not states.is_sampled(row, path):
+            if states.is_state(row, path) and not states.has_reference_runs(row, path):
                 yield row.table, str(row.cells[path][1])
 
 
-def _beside_samples(remains: Remains, attempt: Attempt) -> tuple[list[Change], list[Change]]:
+def _beside_reference_runs(remains: Remains, attempt: Attempt) -> tuple[list[Change], list[Change]]:
     """Return the wrong and the doubtful rows. What an abort leaves without any fault is meant to stay."""
     states = attempt.states
     wrong, doubtful = remains.graded(Grade.WRONG), remains.graded(Grade.DOUBT)
-    # Without a refusal, the request's own sample may be another way to succeed. Then no record may be missing.
+    # Without a refusal, the request's own reference run may be another way to succeed. Then no record may be missing.
     is_unsure = attempt.request in states.aborting and not states.is_refused(attempt.request)
     must_match = is_unsure or (attempt.is_acknowledged and attempt.request in states.aborting)
     ours = remains.name(remains.rows if is_unsure else wrong + doubtful, with_amounts=False)
     for request in [attempt.request] if must_match else states.aborting:
-        sample = Remains(states.rows_of(request), states.of(request))
-        kept = sample.graded(Grade.WRONG)
-        theirs = sample.rows if is_unsure else kept + sample.graded(Grade.DOUBT)
-        if ours == sample.name(theirs, with_amounts=False) and _has_same_amounts(doubtful + wrong, states):
+        reference_run = Remains(states.rows_of(request), states.of(request))
+        kept = reference_run.graded(Grade.WRONG)
+        theirs = reference_run.rows if is_unsure else kept + reference_run.graded(Grade.DOUBT)
+        if ours == reference_run.name(theirs, with_amounts=False) and _has_same_amounts(doubtful + wrong, states):
             return [], []
         # A request that is turned down anyway may have lost the mail that says so.
         asked = list(remains.rows) if must_match and theirs else doubtful + wrong
@@ -110,7 +110,7 @@ def _not_kept(rows: list[Change], kept: list[Change], states: States) -> list[Ch
 
 
 def _has_same_amounts(rows: list[Change], states: States) -> bool:
-    """The sample is of a request with other amounts. So a refund must have those of this request's own work."""
+    """The reference run is of a request with other amounts. So a refund must have those of this request's own work."""
     for row in rows:
         for path in filter(row.step_at, row.cells):
             usual = states.done[row.table, path]
@@ -123,7 +123,9 @@ def _has_same_amounts(rows: list[Change], states: States) -> bool:
 # A request that cancels another.
 
 
-def overtaken_work(rows: Mismatch, order: Sample, found: list[Change], states: States, by: Comparison) -> Abort | None:
+def overtaken_work(
+    rows: Mismatch, order: ReferenceRun, found: list[Change], states: States, by: Comparison
+) -> Abort | None:
     """Judge a race in which the second request has stopped the first before its work, and so had nothing to undo.
 
     One after the other, there are a charge and a refund. Here both are missing, and the state is the second's.
@@ -138,7 +140,7 @@ def overtaken_work(rows: Mismatch, order: Sample, found: list[Change], states: S
     return _skipped_work(missing, order, states, by)
 
 
-def _skipped_work(missing: list[Change], order: Sample, states: States, by: Comparison) -> Abort | None:
+def _skipped_work(missing: list[Change], order: ReferenceRun, states: States, by: Comparison) -> Abort | None:
     """Work that never began has no log and no receipt either. But the request's first commit must be whole."""
     first = min((row.stage for row in states.rows if row.stage), default=0)
     at_once = {kind_of(row) for row in states.rows if row.stage == first}
@@ -154,7 +156,7 @@ def _skipped_work(missing: list[Change], order: Sample, states: States, by: Comp
     return Abort(Mismatch([], []), rest, f"none of {Remains([], states).name(missing)}")
 
 
-def _puts_amount_back(order: Sample) -> bool:
+def _puts_amount_back(order: ReferenceRun) -> bool:
     moved = [row for row in order.first_changes if row.verb == "changed" and any(map(row.step_at, row.cells))]
     return not set(map(kind_of, moved)) <= set(map(kind_of, order.changes))
 

@@ -112,7 +112,7 @@ class Finding(msgspec.Struct, kw_only=True):
     subjects: list[str] = []
     """The tables, stubs and effects that are wrong."""
     rows: list[tuple[str, str, str]] = []
-    """A heading, and then each value that differs: its name, what the trial left, and what a sample leaves."""
+    """A heading, and then each value that differs: its name, what the trial left, and what a reference run leaves."""
     statements: list[Statement] = []
     commits: str = ""
     """A sentence on which of the request's usual commits have lasted."""

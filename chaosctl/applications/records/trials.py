@@ -1,9 +1,11 @@
-"""What the runner records about trials. `applications/oracle/` judges from these records alone.
+"""What the runner records about trials. The oracle judges from these records alone.
 
 A *trial* is one request to an idle application, with one fault. In a *race*, that fault holds a message of the request
-while a second request runs. A *sample* is the same without a fault, and one request after the other. Both have the
-answers of the requests, and their *changes*: the rows, Redis keys, calls to stubs and declared effects that differ
+while a second request runs. A *reference run* sends the same requests without a fault, one after the other. Both have
+the answers of the requests, and their *changes*: the rows, Redis keys, calls to stubs and declared effects that differ
 afterwards.
+
+The file follows the order of a run: changes and reference runs, the `WarmUp`, and the `Trial` with its phases.
 """
 
 import re
@@ -24,7 +26,7 @@ class Moment(msgspec.Struct, frozen=True, array_like=True):
     at_s: float
     """Since 1970."""
     ahead_s: float
-    """From the start of the trial or sample."""
+    """From the start of the trial or reference run."""
 
     def __str__(self) -> str:
         return TIME
@@ -45,6 +47,10 @@ _SQL_LABEL = re.compile(
 
 class Record(msgspec.Struct, kw_only=True, omit_defaults=True):
     """Leaves its defaults out of the recording."""
+
+
+class FrozenRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The same, for what never changes. An unknown field is an error, because a trial that looks empty would pass."""
 
 
 class Change(Record, kw_only=True):
@@ -85,7 +91,7 @@ class Change(Record, kw_only=True):
         return new - (old or 0) if isinstance(new, float) and isinstance(old, float | None) else 0
 
 
-class Answer(Record, kw_only=True):
+class Answer(FrozenRecord, frozen=True, kw_only=True):
     """What a client got."""
 
     status: str
@@ -102,11 +108,11 @@ class Answer(Record, kw_only=True):
         return not self.is_error and self.status.startswith(("4", "5", "refused"))
 
 
-class Sample(Record, kw_only=True):
+class ReferenceRun(FrozenRecord, frozen=True, kw_only=True):
     """Requests without a fault, one after the other."""
 
     requests: list[str]
-    """Their names. There are two if the sample is for a race."""
+    """Their names. There are two if the reference run is for a race."""
     race: Race | None = None
     answers: list[Answer]
     changes: list[Change] = []
@@ -115,7 +121,7 @@ class Sample(Record, kw_only=True):
     has_stages: bool = False
     """Whether the servers were read between each two commits."""
     begins_series: bool = False
-    """Whether the programs were restarted for it, because a sample had differed after a fault."""
+    """Whether the programs were restarted for it, because a reference run had differed after a fault."""
 
 
 class UsualMessage(Record, kw_only=True):
@@ -307,7 +313,7 @@ class WarmUp(Record, kw_only=True):
         return self.services[service].role if service in self.services else "client"
 
 
-class Outage(Record, kw_only=True):
+class Outage(FrozenRecord, frozen=True, kw_only=True):
     """The application did not work after a trial."""
 
     what: str
@@ -316,7 +322,7 @@ class Outage(Record, kw_only=True):
     """Whether a healthy application would have worked by then."""
 
 
-class InDoubt(Record, kw_only=True):
+class InDoubt(FrozenRecord, frozen=True, kw_only=True):
     """Branches of a two-phase commit stayed prepared, until chaosctl rolled them back."""
 
     servers: list[str]
@@ -325,7 +331,7 @@ class InDoubt(Record, kw_only=True):
     """Whether the application's recovery had its whole time."""
 
 
-class Absence(Record, kw_only=True):
+class Absence(FrozenRecord, frozen=True, kw_only=True):
     """One replica was paused, isolated or down."""
 
     node: str
@@ -358,9 +364,103 @@ class StackTrace(msgspec.Struct, frozen=True):
 
 MAX_TRIAL_MESSAGES = 2000
 
+NO_REFERENCE_FOR_LEADER = "no reference run had shown what another replica writes"
 
-class Trial(Record, kw_only=True):
-    """What the runner saw during one trial."""
+
+class HoldResult(FrozenRecord, frozen=True, kw_only=True):
+    """How a fault with `until` has held its message."""
+
+    held_s: float = 0.0
+    hung_s: float = 0.0
+    """How long a program waited for a stub, if it never gave up."""
+    not_outlasted: str = ""
+    """Why the hold ended before what it waited for, with the length of the timer."""
+    expired_lock: str = ""
+    """The lock that the hold has outlasted."""
+    has_stale_write: bool = False
+    """Whether the servers still took all writes of that lock's old holder, whatever its request then answered."""
+
+
+class Injection(FrozenRecord, frozen=True, kw_only=True):
+    """How the requests of a trial met its fault."""
+
+    key: str = ""
+    """The ID of the first request."""
+    reference_run_count: int = 0
+    """How many reference runs there were when it was sent."""
+    not_injected_reason: str = ""
+    """Why the fault or the race did not happen; empty if it did."""
+    is_serialized: bool = False
+    """Whether a race did not happen because the second request only waited inside the program."""
+    hold: HoldResult = HoldResult()
+    absence: Absence | None = None
+    second_messages: list[int] = []
+    """The IDs of the messages of the second request of a race."""
+
+
+class FirstAttempt(FrozenRecord, frozen=True, kw_only=True):
+    """What a request that the fault has broken had left, before the client sent it again."""
+
+    changes: list[Change] | None = None
+    """None without a retry, or if the changes could not be read or were not yet decided."""
+    written_after_fault: list[str] = []
+    """The tables that programs wrote between the fault and the first answer."""
+
+
+class Observation(FrozenRecord, frozen=True, kw_only=True):
+    """What the requests of a trial have got and changed, as of one reading."""
+
+    answers: list[Answer] = []
+    """Of each request that was sent, the retries included."""
+    changes: list[Change] = []
+    read_error: str = ""
+    """Why the changes could not be read."""
+    has_deadlock: bool = False
+    messages: list[int] = []
+    """The IDs of all messages of the trial."""
+
+
+class Waiting(FrozenRecord, frozen=True, kw_only=True):
+    """How the wait for late work has ended."""
+
+    pending: str = ""
+    """Why work might still have come."""
+    is_cut_short: bool = False
+    """Whether the wait was short, because an earlier trial had waited for the same in vain."""
+    in_doubt: InDoubt | None = None
+    outage: Outage | None = None
+    """Set if the work came only after a restart."""
+    lacks_reference_for_leader: bool = False
+    """Whether another replica may have done the work than in any reference run. The trial is then repeated."""
+
+
+class Stacks(FrozenRecord, frozen=True, kw_only=True):
+    """The stack traces that programs logged until the client's first retry, and from then on."""
+
+    first_attempt: list[StackTrace] = []
+    retries: list[StackTrace] = []
+
+
+class ScenarioResult(FrozenRecord, frozen=True, kw_only=True):
+    """How the rest of the scenario went, after the request under test."""
+
+    failure_output: list[str] | None = None
+    """Its last lines, if it failed although it passes without the fault."""
+    has_timed_out: bool = False
+    """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
+
+
+class RecoveryResult(FrozenRecord, frozen=True, kw_only=True):
+    """Whether the application worked again after a trial."""
+
+    in_doubt: InDoubt | None = None
+    outage: Outage | None = None
+    is_cut_short: bool = False
+    """Whether the probes gave up early, because an earlier outage had lasted the whole time."""
+
+
+class Trial(FrozenRecord, frozen=True, kw_only=True):
+    """What was planned, and the record of each phase in `execution/trial.py`. A phase that did not run is empty."""
 
     name: str
     fault: dict[str, Any] = {}
@@ -368,55 +468,55 @@ class Trial(Record, kw_only=True):
     requests: list[str]
     """The names. In a race, the first is held."""
     race: Race | None = None
-    key: str = ""
-    """The ID of the first request."""
-    missed: str = ""
-    """Why the fault or the race did not happen; empty if it did."""
-    is_serialized: bool = False
-    """Whether a race was missed because the second request only waited inside the program."""
-    answers: list[Answer] = []
-    """Of each request that was sent, the retries included."""
-    changes: list[Change] = []
-    changes_before_retry: list[Change] | None = None
-    """Those of the first attempt. None without a retry, or if they could not be read or were not yet decided."""
-    sample_count: int = 0
-    """How many samples there were when it began."""
-    later_sample: Sample | None = None
-    """One that differed after the fault. It teaches nothing."""
-    unread: str = ""
-    """Why the changes could not be read."""
-    pending: str = ""
-    """Why work might still have come when the wait ended."""
-    is_cut_short: bool = False
-    """Whether its wait was short, because an earlier trial had waited for the same in vain."""
-    written_after_fault: list[str] = []
-    """The tables that programs wrote between the fault and the first answer."""
-    in_doubt: InDoubt | None = None
-    has_deadlock: bool = False
-    hung_s: float = 0.0
-    """How long a program waited for a stub, if it never gave up."""
-    held_s: float = 0.0
-    """How long a fault with `until` held its message."""
-    not_outlasted: str = ""
-    """Why that hold ended before what it waited for, with the length of the timer."""
-    expired_lock: str = ""
-    """The lock that the hold has outlasted."""
-    has_stale_write: bool = False
-    """Whether the servers still took all writes of its old holder, whatever that request then answered."""
-    scenario_output: list[str] | None = None
-    """Its last lines, if the scenario went on and failed, although it passes without the fault."""
-    has_scenario_timed_out: bool = False
-    """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
-    outage: Outage | None = None
-    absence: Absence | None = None
     is_follow_up: bool = False
     """Whether this is the second record of a failover: of one more request, after the replica has come back."""
-    messages: list[int] = []
-    second_messages: list[int] = []
-    """The IDs of all its messages, and of those of the second request of a race."""
-    stacks: list[StackTrace] = []
-    retry_stacks: list[StackTrace] = []
-    """Those that were logged until the client's first retry, and from then on."""
+
+    injection: Injection = Injection()
+    first_attempt: FirstAttempt = FirstAttempt()
+    observation: Observation = Observation()
+    waiting: Waiting = Waiting()
+    stacks: Stacks = Stacks()
+    scenario: ScenarioResult = ScenarioResult()
+    recovery: RecoveryResult = RecoveryResult()
+    later_run: ReferenceRun | None = None
+    """A run without a fault that differed after this trial. It may show damage, so it is no reference."""
+
+    @property
+    def answers(self) -> list[Answer]:
+        return self.observation.answers
+
+    @property
+    def changes(self) -> list[Change]:
+        return self.observation.changes
+
+    @property
+    def hold(self) -> HoldResult:
+        return self.injection.hold
+
+    # What more than one phase can find.
+
+    @property
+    def not_injected_reason(self) -> str:
+        """Why this trial has tested nothing, or "" if it counts."""
+        if self.waiting.lacks_reference_for_leader:
+            return NO_REFERENCE_FOR_LEADER
+        return self.injection.not_injected_reason
+
+    @property
+    def outage(self) -> Outage | None:
+        return self.waiting.outage or self.recovery.outage
+
+    @property
+    def in_doubt(self) -> InDoubt | None:
+        return self.waiting.in_doubt or self.recovery.in_doubt
+
+    @property
+    def is_cut_short(self) -> bool:
+        """Whether a wait was short, because an earlier trial had waited for the same in vain."""
+        is_wait_short = not self.in_doubt.is_proven if self.in_doubt else self.waiting.is_cut_short
+        return is_wait_short or self.recovery.is_cut_short
+
+    # What follows from the fault.
 
     @property
     def reset_for_stacks(self) -> dict[str, Any] | None:
@@ -424,7 +524,8 @@ class Trial(Record, kw_only=True):
 
         A race logs nothing, nor does a program that is killed. The crash of a server makes all its callers log.
         """
-        if "when" not in self.fault or (self.stacks and not self.race and self.fault.get("kind") != "crash"):
+        is_known = self.stacks.first_attempt and not self.race and self.fault.get("kind") != "crash"
+        if is_known or "when" not in self.fault:
             return None
         return {"kind": "reset", "request": self.requests[0], "when": self.fault["when"]}
 
@@ -459,17 +560,17 @@ class WarmedUp(RunnerEvent):
     warm_up: WarmUp
 
 
-class Sampled(RunnerEvent):
-    """A sample was taken."""
+class ReferenceRunEnded(RunnerEvent):
+    """Requests were sent without a fault, and trials may be compared with their result."""
 
-    sample: Sample
+    reference_run: ReferenceRun
 
     def __post_init__(self) -> None:
-        if not 0 < len(self.sample.requests) == len(self.sample.answers):
-            raise ValueError("a sample needs requests, and one answer for each")
+        if not 0 < len(self.reference_run.requests) == len(self.reference_run.answers):
+            raise ValueError("a reference run needs requests, and one answer for each")
 
 
-class RestartSampled(RunnerEvent):
+class RestartObserved(RunnerEvent):
     """A program was killed and started without any request. Many write something then."""
 
     service: str

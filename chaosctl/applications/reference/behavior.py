@@ -1,6 +1,6 @@
 """What an application does without a fault, and which of the changes during a trial belong to its requests.
 
-Only a healthy application may teach that. If a sample differs after a fault, the runner restarts the programs and
+Only a healthy application may teach that. If a reference run differs after a fault, the runner restarts the programs and
 begins a new *series*. A value varies only if it does so within one series.
 """
 
@@ -12,7 +12,7 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
-from chaosctl.applications.records.trials import Answer, Change, Sample, Trial, UsualMessage, WarmUp
+from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.comparison import Comparison, Kind, kind_of
 from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, Trait
 
@@ -46,45 +46,49 @@ def is_like(answer: Answer, usual: Sequence[Answer]) -> bool:
     return not answer.is_error and (answer.shape in shapes or len(shapes) > 1)
 
 
-class Normal:
-    """What one run has learned. Whoever takes more samples adds them to `samples` and `restarts`."""
+class ReferenceBehavior:
+    """What one run has learned. Whoever takes more reference runs adds them to `reference_runs` and `restarts`."""
 
     def __init__(self, warm_up: WarmUp, ignore: Sequence[str] = ()) -> None:
         self.warm_up = warm_up
-        self.samples: list[Sample] = []
+        self.runs: list[ReferenceRun] = []
         self.trials: list[Trial] = []
         """They teach only which states are unfinished."""
         self.restarts: dict[str, list[Change]] = {}
         self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
         self._scopes: dict[frozenset[str], tuple[int, Scope]] = {}
 
-    def samples_of(self, requests: Sequence[str], race: str | None = None) -> list[Sample]:
-        return [each for each in self.samples if (each.requests, each.race) == (list(requests), race)]
+    def runs_of(self, requests: Sequence[str], race: str | None = None) -> list[ReferenceRun]:
+        return [each for each in self.runs if (each.requests, each.race) == (list(requests), race)]
 
-    def model(self, requests: Sequence[str], race: str | None, sample_count: int) -> Sample | None:
-        """Return the first sample of the series that was the newest when there were so many samples."""
+    def model(self, requests: Sequence[str], race: str | None, reference_run_count: int) -> ReferenceRun | None:
+        """Return the first reference run of the series that was the newest when there were so many reference runs."""
         model = None
-        for number, sample in enumerate(self.samples):
-            is_newer = model is None or (sample.begins_series and number < sample_count)
-            if is_newer and (sample.requests, sample.race) == (list(requests), race) and not self.doubled_stubs(sample):
-                model = sample
+        for number, reference_run in enumerate(self.runs):
+            is_newer = model is None or (reference_run.begins_series and number < reference_run_count)
+            if (
+                is_newer
+                and (reference_run.requests, reference_run.race) == (list(requests), race)
+                and not self.doubled_stubs(reference_run)
+            ):
+                model = reference_run
         return model
 
-    def doubled_stubs(self, sample: Sample) -> set[str]:
-        """Return the stubs at which a sample repeats a call more often than another. That may be the bug itself."""
-        if not (repeats := _repeated_calls(sample)):
+    def doubled_stubs(self, reference_run: ReferenceRun) -> set[str]:
+        """Return the stubs at which a reference run repeats a call more often than another. That may be the bug itself."""
+        if not (repeats := _repeated_calls(reference_run)):
             return set()
-        fewest = min(map(_repeated_calls, self.samples_of(sample.requests, sample.race)), key=Counter.total)
+        fewest = min(map(_repeated_calls, self.runs_of(reference_run.requests, reference_run.race)), key=Counter.total)
         return {stub for stub, _label in repeats - fewest if not self.is_ignored(stub)}
 
     def has_failed(self, request: str, answer: Answer) -> bool:
         """Return whether an answer is not the usual one."""
-        return not is_like(answer, [sample.answers[0] for sample in self.samples_of([request])])
+        return not is_like(answer, [reference_run.answers[0] for reference_run in self.runs_of([request])])
 
     def scope(self, requests: Iterable[str]) -> "Scope":
         names, age = (
             frozenset(requests),
-            len(self.samples) + len(self.warm_up.requests) + len(self.warm_up.idle_changes),
+            len(self.runs) + len(self.warm_up.requests) + len(self.warm_up.idle_changes),
         )
         if names not in self._scopes or self._scopes[names][0] != age:
             self._scopes[names] = age, Scope(self, names)
@@ -117,33 +121,42 @@ class Normal:
 class Scope:
     """What is normal for one request, or for the two of a race. Each change is own, left out, or damage to others."""
 
-    def __init__(self, normal: Normal, requests: frozenset[str]) -> None:
-        self._normal = normal
-        self._warm_up = normal.warm_up
-        self._samples = [sample for sample in normal.samples if requests.issuperset(sample.requests)]
+    def __init__(self, reference: ReferenceBehavior, requests: frozenset[str]) -> None:
+        self._reference = reference
+        self._warm_up = reference.warm_up
+        self._reference_runs = [
+            reference_run for reference_run in reference.runs if requests.issuperset(reference_run.requests)
+        ]
         self._comparisons: dict[str | None, Comparison] = {}
-        self.tables = {each.table for sample in self._samples for each in sample.changes if not each.is_foreign}
+        self.tables = {
+            each.table
+            for reference_run in self._reference_runs
+            for each in reference_run.changes
+            if not each.is_foreign
+        }
         """Those that these requests change."""
-        self._shared: set[Kind] = set()  # If every sample changes a row of an earlier request, all requests share it.
+        self._shared: set[Kind] = (
+            set()
+        )  # If every reference run changes a row of an earlier request, all requests share it.
         self._sometimes: list[Change] = []
-        for name in {sample.requests[0] for sample in normal.samples} | requests:
-            always, sometimes = _changes_of_others(normal.samples_of([name]))
+        for name in {reference_run.requests[0] for reference_run in reference.runs} | requests:
+            always, sometimes = _changes_of_others(reference.runs_of([name]))
             self._shared |= always if name in requests else set()
             self._sometimes += sometimes
 
     def comparison(self, race: str | None = None) -> Comparison:
         """Return how changes are compared, if the requests are sent once or in this way.
 
-        Only those samples count. A bug may show by chance in a sample, which must not blind all other trials.
+        Only those reference runs count. A bug may show by chance in a reference run, which must not blind all other trials.
         """
         if race not in self._comparisons:
             by_order: defaultdict[object, list[list[list[Change]]]] = defaultdict(list)
-            for sample in (each for each in self._samples if each.race in (None, race)):
-                series = by_order[*sample.requests, sample.race]
-                if sample.begins_series or not series:
+            for reference_run in (each for each in self._reference_runs if each.race in (None, race)):
+                series = by_order[*reference_run.requests, reference_run.race]
+                if reference_run.begins_series or not series:
                     series.append([])
-                if not self._normal.doubled_stubs(sample):
-                    series[-1].append(self.own(sample.changes))
+                if not self._reference.doubled_stubs(reference_run):
+                    series[-1].append(self.own(reference_run.changes))
             self._comparisons[race] = Comparison([each for series in by_order.values() for each in series])
         return self._comparisons[race]
 
@@ -158,7 +171,7 @@ class Scope:
 
     def with_traits(self, changes: Sequence[Change]) -> list[Change]:
         """Return these too, and the rows in which only a trait has changed."""
-        rows = self._normal.without_ignored(each for each in changes if each.has_only_traits and not each.is_foreign)
+        rows = self._reference.without_ignored(each for each in changes if each.has_only_traits and not each.is_foreign)
         return self.own(changes) + [row for row in rows if not self.why_left_out(row)]
 
     def of_others(self, changes: Iterable[Change]) -> list[Change]:
@@ -174,13 +187,15 @@ class Scope:
         if change.store == "redis" and "{id}" not in change.table and self._may_be_queue(change):
             return LeftOut.QUEUE
         if self._is_others(change):
-            in_samples = (row for sample in self._samples for row in sample.changes if row.is_foreign)
-            if _resembles(change, [*self._sometimes, *in_samples]):
+            in_reference_runs = (
+                row for reference_run in self._reference_runs for row in reference_run.changes if row.is_foreign
+            )
+            if _resembles(change, [*self._sometimes, *in_reference_runs]):
                 return LeftOut.NOT_ALWAYS
         return LeftOut.LATE_WORK if self._may_be_late_work(change) else None
 
     def _considered(self, changes: Iterable[Change]) -> list[Change]:
-        kept = self._normal.without_ignored(changes)
+        kept = self._reference.without_ignored(changes)
         return [each for each in kept if not (each.has_only_traits or self.why_left_out(each))]
 
     def _is_idle(self, change: Change) -> bool:
@@ -256,17 +271,17 @@ class Scope:
         return message.label.startswith("script") or self._warm_up.role_of(message.caller) == "worker"
 
 
-def _repeated_calls(sample: Sample) -> Counter[tuple[str, object]]:
-    calls = (each for each in sample.changes if CALL_LABEL in each.cells and not each.is_foreign)
+def _repeated_calls(reference_run: ReferenceRun) -> Counter[tuple[str, object]]:
+    calls = (each for each in reference_run.changes if CALL_LABEL in each.cells and not each.is_foreign)
     counts: Counter[tuple[str, object]] = Counter(
         (each.table, each.cells[CALL_LABEL]) for each in calls if not each.idempotency_key
     )
     return counts - Counter(set(counts))
 
 
-def _changes_of_others(samples: list[Sample]) -> tuple[set[Kind], list[Change]]:
-    """Return the kinds of changes to rows of earlier requests that all samples have, and the other such changes."""
-    rows = [[row for row in sample.changes if row.is_foreign] for sample in samples]
+def _changes_of_others(reference_runs: list[ReferenceRun]) -> tuple[set[Kind], list[Change]]:
+    """Return the kinds of changes to rows of earlier requests that all reference runs have, and the other such changes."""
+    rows = [[row for row in reference_run.changes if row.is_foreign] for reference_run in reference_runs]
     always = set.intersection(*(set(map(kind_of, each)) for each in rows or [[]]))
     return always, [row for each in rows for row in each if kind_of(row) not in always]
 

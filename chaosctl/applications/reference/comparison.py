@@ -1,7 +1,7 @@
-"""Compares the changes of a trial with those of a sample, row by row.
+"""Compares the changes of a trial with those of a reference run, row by row.
 
 Even without a fault, no two requests write the same values. So each path of each table is compared in the first view
-on which all samples agree. If their numbers of rows differ, the table is *unsteady*, and only that number is checked.
+on which all reference runs agree. If their numbers of rows differ, the table is *unsteady*, and only that number is checked.
 """
 
 from collections import Counter, defaultdict
@@ -21,11 +21,11 @@ MAX_CACHED_ROWS = 512
 Kind = tuple[Store, str, str]
 """The store, the table and the verb of a change."""
 
-_Sample = defaultdict[Kind, list[Change]]
+_ReferenceRun = defaultdict[Kind, list[Change]]
 
 
 class Mismatch(NamedTuple):
-    """The changes that only the trial has, and those that only the sample has."""
+    """The changes that only the trial has, and those that only the reference run has."""
 
     surplus: list[Change]
     missing: list[Change]
@@ -43,8 +43,8 @@ def kind_of(change: Change) -> Kind:
     return change.store, change.table, change.verb
 
 
-def by_kind(changes: Iterable[Change]) -> _Sample:
-    groups: _Sample = defaultdict(list)
+def by_kind(changes: Iterable[Change]) -> _ReferenceRun:
+    groups: _ReferenceRun = defaultdict(list)
     for change in changes:
         groups[kind_of(change)].append(change)
     return groups
@@ -55,35 +55,43 @@ def cells_at(path: str, changes: Iterable[Change]) -> list[Pair]:
 
 
 class Comparison:
-    """Learns from series of samples. Within a series, the same requests were sent in the same order."""
+    """Learns from series of reference runs. Within a series, the same requests were sent in the same order."""
 
     def __init__(self, series: Sequence[Sequence[Sequence[Change]]]) -> None:
-        self._series = [list(map(by_kind, samples)) for samples in series]
+        self._series = [list(map(by_kind, reference_runs)) for reference_runs in series]
         self._stepping = {place for place in self._places() if self._has_fixed_step(*place)}
-        self._series = [[by_kind(self.without_clock(sample)) for sample in samples] for samples in series]
+        self._series = [
+            [by_kind(self.without_clock(reference_run)) for reference_run in reference_runs]
+            for reference_runs in series
+        ]
 
-        kinds = {kind for sample in self._samples() for kind in sample}
+        kinds = {kind for reference_run in self._reference_runs() for kind in reference_run}
         self.unsteady = {kind: list(map(len, self.rows(kind))) for kind in kinds if not self._agree(kind, len)}
-        """With the number of rows in each sample."""
+        """With the number of rows in each reference run."""
         self.views = {place: self._best_view(*place) for place in self._places()}
-        """By kind and path. None for a path that only some samples change."""
+        """By kind and path. None for a path that only some reference runs change."""
         self._cached_view = lru_cache(MAX_CACHED_ROWS)(self._view)
 
     # Learning.
 
     def rows(self, kind: Kind) -> list[list[Change]]:
-        """Return the changes of one kind in each sample."""
-        return [sample.get(kind, []) for sample in self._samples()]
+        """Return the changes of one kind in each reference run."""
+        return [reference_run.get(kind, []) for reference_run in self._reference_runs()]
 
-    def _samples(self) -> list[_Sample]:
-        return [sample for samples in self._series for sample in samples]
+    def _reference_runs(self) -> list[_ReferenceRun]:
+        return [reference_run for reference_runs in self._series for reference_run in reference_runs]
 
     def _places(self) -> set[tuple[Kind, str]]:
-        changes = (change for sample in self._samples() for rows in sample.values() for change in rows)
+        changes = (
+            change for reference_run in self._reference_runs() for rows in reference_run.values() for change in rows
+        )
         return {(kind_of(change), path) for change in changes for path in change.cells}
 
     def _agree(self, kind: Kind, measure: Callable[[list[Change]], object]) -> bool:
-        measured = ([measure(sample.get(kind, [])) for sample in samples] for samples in self._series)
+        measured = (
+            [measure(reference_run.get(kind, [])) for reference_run in reference_runs]
+            for reference_runs in self._series
+        )
         return all(each == results[0] for results in measured for each in results)
 
     def _has_fixed_step(self, kind: Kind, path: str) -> bool:
@@ -146,7 +154,7 @@ class Comparison:
         return left
 
     def _known_path(self, kind: Kind, path: str) -> str:
-        """Return the path of the samples for one with a random key that happens to look like the name of a field."""
+        """Return the path of the reference runs for one with a random key that happens to look like the name of a field."""
         if (kind, path) in self.views:
             return path
         names = path.split(".")

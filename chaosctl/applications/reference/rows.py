@@ -326,7 +326,7 @@ def _steps_in_texts(cells: dict[str, tuple[Cell, Cell]]) -> Iterator[tuple[str, 
 class Redactor:
     """Replaces each word by a digest, whose key is never stored. Equal texts stay equal.
 
-    Reports need states such as "paid". So short words stay in a column that has the same such words in every sample.
+    Reports need states such as "paid". So short words stay in a column that has the same such words in every reference run.
     """
 
     def __init__(self) -> None:
@@ -334,15 +334,15 @@ class Redactor:
         self._state_columns: set[tuple[str, str]] = set()
         self._random_columns: set[tuple[str, str]] = set()
 
-    def learn(self, samples: Sequence[Sequence[Change]]) -> None:
-        """Find the columns with states, in the samples of one request."""
-        first, *others = map(_texts_by_column, samples)
+    def learn(self, reference_runs: Sequence[Sequence[Change]]) -> None:
+        """Find the columns with states, in the reference runs of one request."""
+        first, *others = map(_texts_by_column, reference_runs)
         self._state_columns.update(
             column
             for column, texts in first.items()
             if all(map(_STATE.fullmatch, texts)) and others and all(each[column] == texts for each in others)
         )
-        # Another request may keep tokens in the same column: each of its samples then has a text of its own.
+        # Another request may keep tokens in the same column: each of its reference runs then has a text of its own.
         self._random_columns.update(
             column for column in first if others and all(each[column] - first[column] for each in others)
         )

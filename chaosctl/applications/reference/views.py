@@ -42,17 +42,21 @@ class Step(NamedTuple):
 PRESENCE = View(lambda _old, new: new is not None)
 
 
-def views_for(samples: Sequence[Sequence[Pair]]) -> Iterator[View]:
-    """Yield the views for a path that has these cells in each sample, the most exact first."""
-    pairs = [pair for sample in samples for pair in sample]
-    times = _Times(samples)
+def views_for(reference_runs: Sequence[Sequence[Pair]]) -> Iterator[View]:
+    """Yield the views for a path that has these cells in each reference run, the most exact first."""
+    pairs = [pair for reference_run in reference_runs for pair in reference_run]
+    times = _Times(reference_runs)
     if all(_by_months(*pair) for pair in pairs):
         yield View(_by_months, is_whole=True)
-    # A shared counter may have the same value in all samples, and drift later. So its difference comes first.
+    # A shared counter may have the same value in all reference runs, and drift later. So its difference comes first.
     yield View(times.by_difference, is_whole=True)
     yield View(times.by_value, is_whole=True)
     if all(isinstance(new, str) for _old, new in pairs):
-        words = [{word for pair in sample for word in _added_words(*pair)} for sample in samples if sample]
+        words = [
+            {word for pair in reference_run for word in _added_words(*pair)}
+            for reference_run in reference_runs
+            if reference_run
+        ]
         constant = frozenset(set.intersection(*words))
         if not all(_is_replaced(*pair) for pair in pairs):  # Another name may have any number of words.
             yield View(lambda old, new: (_by_growth(old, new), constant.intersection(_added_words(old, new))))
@@ -75,9 +79,13 @@ def short_step_s(old: Cell, new: Cell) -> float | None:
     return step if abs(step) < LONG_STEP_S and not leaves_the_present else None
 
 
-def fixed_times(samples: Sequence[Sequence[Pair]]) -> set[float]:
-    """Return the times that each sample writes, although the clock would have given another. "Now" is never one."""
-    moments = [{new.at_s: new for _old, new in sample if isinstance(new, Moment)} for sample in samples if sample]
+def fixed_times(reference_runs: Sequence[Sequence[Pair]]) -> set[float]:
+    """Return the times that each reference run writes, although the clock would have given another. "Now" is never one."""
+    moments = [
+        {new.at_s: new for _old, new in reference_run if isinstance(new, Moment)}
+        for reference_run in reference_runs
+        if reference_run
+    ]
     fixed = set()
     for at_s in set.intersection(*map(set, moments)) if len(moments) > 1 else ():
         ahead_s = [each[at_s].ahead_s for each in moments]
@@ -92,10 +100,10 @@ def _is_on_the_minute(*cells: Cell) -> bool:
 
 
 class _Times:
-    """No two requests write the same time. So these views replace it by the first of the samples' that is near."""
+    """No two requests write the same time. So these views replace it by the first of the reference runs' that is near."""
 
-    def __init__(self, samples: Sequence[Sequence[Pair]]) -> None:
-        pairs, fixed = [pair for sample in samples for pair in sample], fixed_times(samples)
+    def __init__(self, reference_runs: Sequence[Sequence[Pair]]) -> None:
+        pairs, fixed = [pair for reference_run in reference_runs for pair in reference_run], fixed_times(reference_runs)
         self._moments = [new for _old, new in pairs if isinstance(new, Moment) and new.at_s not in fixed]
         self._dates = [new for _old, new in pairs if isinstance(new, Moment) and new.at_s % DAY_S == 0]
         self._steps_s = [step for pair in pairs if (step := step_s(*pair)) and not short_step_s(*pair)]

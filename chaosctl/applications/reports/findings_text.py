@@ -1,7 +1,7 @@
 """Render what `chaosctl explore` found in an application, such as a shop with an API, a database and a worker.
 
 `explore` repeats each request with faults and races at its messages. A finding is one bug: a symptom, the faults that
-caused it, and an experiment file that repeats it. This sample is shortened:
+caused it, and an experiment file that repeats it. This reference run is shortened:
 
     ✗ FAIL  shop-dual-write  (expected pass)
       "order" happened without "payment".

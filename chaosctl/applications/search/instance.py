@@ -32,10 +32,11 @@ import trio
 from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.applications.execution.deployment import driver_for
 from chaosctl.applications.execution.driver import QueuedTrial
-from chaosctl.applications.execution.warm_up import Lessons
+from chaosctl.applications.execution.warm_up import WarmUpCache
 from chaosctl.applications.oracle.causes import Suspect, open_suspect
-from chaosctl.applications.oracle.judge import Judgement
-from chaosctl.applications.records.trials import WarmUp
+from chaosctl.applications.oracle.judge import judge_trial
+from chaosctl.applications.records.trials import Trial, WarmUp
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.search.resume import mark_as_running
 from chaosctl.applications.search.sharing import Shares, SharingWatcher, places_of
 from chaosctl.experiment.library import find_experiment
@@ -56,7 +57,7 @@ from chaosctl.support.errors import BadInput, ChaosctlError, MissingRequirement,
 from chaosctl.support.process_tree import signal_tree, signal_when_orphaned
 from chaosctl.support.registry import load as load_class
 
-MAX_LESSON_BYTES = 32_000
+MAX_CACHE_BYTES = 32_000
 """An order must fit into a pipe, or a frozen instance would block the search."""
 
 MAX_EXTRA_EXITS = 2
@@ -105,7 +106,7 @@ class Try(msgspec.Struct, frozen=True, tag=True):
 class Learn(msgspec.Struct, frozen=True, tag=True):
     """Order: shorten the warm-up, unless it is too late for that."""
 
-    lessons: Lessons
+    cache: WarmUpCache
 
 
 class Finish(msgspec.Struct, frozen=True, tag=True):
@@ -136,7 +137,7 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     exit_count: int
     """How often its programs have ended by themselves."""
     warm_up: WarmUp | None = None
-    lessons: Lessons | None = None
+    cache: WarmUpCache | None = None
 
     def is_like(self, other: "Up") -> bool:
         """Return whether this instance works like another one, as far as it has come."""
@@ -233,7 +234,7 @@ class _Link:
 
     def __init__(self, reports: BinaryIO) -> None:
         self.has_run = False
-        self.lessons = Lessons()
+        self.cache = WarmUpCache()
         self._reports = reports
         self._orders: queue.SimpleQueue[Try | Finish] = queue.SimpleQueue()
         self._pulses_s = deque([time.monotonic()], maxlen=2)
@@ -264,7 +265,7 @@ class _Link:
             time.sleep(PULSE_S)
 
     def on_sigcont(self, _number: int, _frame: object) -> None:
-        """End after a freeze. It has held the traffic, which is a fault that no trial or sample must have."""
+        """End after a freeze. It has held the traffic, which is a fault that no trial or reference run must have."""
         if time.monotonic() - self._pulses_s[0] > 3 * PULSE_S:  # The latest pulse may be from after the freeze.
             signal.raise_signal(signal.SIGTERM)
 
@@ -278,7 +279,7 @@ class _Link:
         for line in lines:
             with suppress(msgspec.DecodeError):  # The search was killed in the middle of a line.
                 if isinstance(order := msgspec.json.decode(line, type=Order), Learn):
-                    self.lessons = order.lessons
+                    self.cache = order.cache
                 else:
                     self._orders.put(order)
         if _has_stopped_child():
@@ -306,12 +307,12 @@ class _Link:
     def say(self, activity: str) -> None:
         self.send(Waiting(activity))
 
-    def is_up(self, warm_up: WarmUp | None, lessons: Lessons | None = None) -> None:
+    def is_up(self, warm_up: WarmUp | None, cache: WarmUpCache | None = None) -> None:
         self._warm_up = warm_up
         problems = self._conductor.journal.problems
         exit_count = sum(count for (_node, problem), count in problems.items() if problem == Died.event_name())
         self._report_sharing(must_scan=warm_up is None)
-        self.send(Up(exit_count, warm_up, lessons if len(msgspec.json.encode(lessons)) <= MAX_LESSON_BYTES else None))
+        self.send(Up(exit_count, warm_up, cache if len(msgspec.json.encode(cache)) <= MAX_CACHE_BYTES else None))
 
     async def take(self) -> QueuedTrial | None:
         self._due_s = math.inf
@@ -323,8 +324,9 @@ class _Link:
         fault_class: type[FaultTable] = load_class(FAULTS[order.fault["kind"]])
         return QueuedTrial(fault_class.model_validate(order.fault | {"name": order.name}), order.known_causes)
 
-    def done(self, queued: QueuedTrial, judgement: Judgement, *, is_broken: bool) -> None:
+    def done(self, queued: QueuedTrial, trial: Trial, reference: ReferenceBehavior, *, is_broken: bool) -> None:
         assert self._warm_up, "trials follow the warm-up"
+        judgement = judge_trial(trial, reference)
         suspect = open_suspect(judgement, self._warm_up, self._conductor.plan.experiment.expect.accept)
         self._owes_last_readings = self._warm_up.needs_last_readings
         self._conductor.journal.recorder.flush()  # From now on, the trial survives a kill.
@@ -332,7 +334,7 @@ class _Link:
         self.send(
             Done(
                 suspect=suspect,
-                is_serialized=judgement.trial.is_serialized,
+                is_serialized=trial.injection.is_serialized,
                 is_broken=is_broken,
                 known_causes=queued.known_causes,
             )

@@ -4,7 +4,7 @@
     instance 2        start, warm-up | outage                 | trial | trial |
     repeats                                             start, warm-up | suspect |
 
-Each instance takes its own samples, so each run can be judged by itself. This module decides no verdict.
+Each instance takes its own reference runs, so each run can be judged by itself. This module decides no verdict.
 
 An instance is *lost* if it is killed, freezes or fails. Its finished trials still count, and only the one that it was
 running waits again. So do those that another instance may have *disturbed*, through a file or a port. The search ends,
@@ -100,8 +100,8 @@ class _Worker:
     activity: str | None = None  # None while it waits for a worker of the cluster.
     up: Up | None = None
     is_warm: bool = False  # Its warm-up is over, and was like that from which the plan was made.
-    has_lessons: bool = False
-    had_company: bool = False
+    has_cache: bool = False
+    ran_concurrently: bool = False
     is_leaving: bool = False
     is_disturbed: bool = False
     has_ended: bool = False
@@ -115,8 +115,8 @@ class _Worker:
         self.trial, self.since_s, self.activity = trial, time.monotonic(), ""
         self.instance.send(Try(trial.name, trial.fault | ({"count": TRIES} if self.repeats else {}), known_causes))
 
-    def sampled(self) -> set[object]:
-        return {_samples_for(trial) for trial in (self.trial, *(trial for trial, _ in self.done)) if trial}
+    def with_reference_runs(self) -> set[object]:
+        return {_reference_runs_for(trial) for trial in (self.trial, *(trial for trial, _ in self.done)) if trial}
 
     def dismiss(self, *, is_urgent: bool = False) -> None:
         self.is_leaving = True
@@ -227,7 +227,7 @@ class Searcher:
         for trial in self.record.plan:
             if judgement := judgements.get(trial.name):
                 suspect = open_suspect(judgement, warm_up, self._accept)
-                results.append((trial, Done(suspect=suspect, is_serialized=judgement.trial.is_serialized)))
+                results.append((trial, Done(suspect=suspect, is_serialized=judgement.trial.injection.is_serialized)))
         return results
 
     def _keep_recorded(self, worker: _Worker) -> None:
@@ -361,7 +361,7 @@ class Searcher:
             self.record.why_not_repeated = failure.first_line
         if worker.is_warm or is_killed:
             self._remark(f"An instance of the application was lost: {failure.first_line}.")
-        elif worker.had_company:
+        elif worker.ran_concurrently:
             self._blame(worker, f"another one did not start: {failure.first_line}")
         elif not self._model:
             raise failure.as_exception()
@@ -374,7 +374,7 @@ class Searcher:
         """End those of these instances that had company. Their trials since that time wait again."""
         for worker in workers:
             doubtful = {name for name, done_s in worker.done_s.items() if done_s >= since_s}
-            if not worker.had_company or (worker.has_ended and not doubtful):
+            if not worker.ran_concurrently or (worker.has_ended and not doubtful):
                 continue
             worker.is_disturbed = True
             worker.done = [(trial, done) for trial, done in worker.done if trial.name not in doubtful]
@@ -404,7 +404,7 @@ class Searcher:
     def _take_turn(self) -> bool:
         """Give work to the idle instances, and start and end instances. Return whether the search goes on."""
         self._compare_warm_ups()
-        self._pass_on_lessons()
+        self._pass_on_cache()
         self._give_trials()
         self._end_overdue_trials()
         if self._has_trials() and self._needs_instance():
@@ -456,19 +456,19 @@ class Searcher:
                 self._save()
             if not (self._model and worker.up) or worker.is_warm:
                 continue
-            if worker.had_company and not worker.up.is_like(self._model):
+            if worker.ran_concurrently and not worker.up.is_like(self._model):
                 self._blame(worker, "another one does not work like the first, as with a fixed port")
                 return
             worker.is_warm = worker.up.warm_up is not None
             self._runs_twice |= sum(each.is_warm for each in self._active()) > 1
 
-    def _pass_on_lessons(self) -> None:
+    def _pass_on_cache(self) -> None:
         """An instance that repeats suspects gets none. A wrong lesson must not confirm its own finding."""
         for worker in self._active(repeats=False):
             is_starting = worker.activity is not None and not worker.up
-            if self._model and self._model.lessons and is_starting and not worker.has_lessons:
-                worker.has_lessons = True
-                worker.instance.send(Learn(self._model.lessons))
+            if self._model and self._model.cache and is_starting and not worker.has_cache:
+                worker.has_cache = True
+                worker.instance.send(Learn(self._model.cache))
 
     def _make_plan(self, warm_up: WarmUp) -> None:
         self._saved.note_warm_up(warm_up)
@@ -525,7 +525,7 @@ class Searcher:
     def _next_trial(self, worker: _Worker) -> PlannedTrial | None:
         """Return the first trial that may run. Long ones begin early if another instance goes on meanwhile.
 
-        A trial is left to an instance that has its samples already, as long as there are others.
+        A trial is left to an instance that has its reference runs already, as long as there are others.
         """
         # An instance that is starting could take a fixed port while a program of this one is down.
         may_crash = self._runs_twice or all(each.is_warm or each.activity is None for each in self._active())
@@ -533,9 +533,11 @@ class Searcher:
         trials = [trial for trial in self._waiting()[:left] if may_crash or trial.fault["kind"] != "crash"]
         active = self._active(repeats=False)
         is_long_due = self._options.seconds is None and any(each.trial and not each.trial.is_long for each in active)
-        elsewhere = {samples for each in active for samples in each.sampled()} - worker.sampled()
+        elsewhere = {
+            reference_runs for each in active for reference_runs in each.with_reference_runs()
+        } - worker.with_reference_runs()
         return min(
-            trials, key=lambda each: (each.is_long != is_long_due, _samples_for(each) in elsewhere), default=None
+            trials, key=lambda each: (each.is_long != is_long_due, _reference_runs_for(each) in elsewhere), default=None
         )
 
     def _needs_instance(self) -> bool:
@@ -593,7 +595,7 @@ class Searcher:
         worker.instance = start(job, lambda report: self._reports.put((worker, report)))
         self._workers.append(worker)
         for each in [*others, worker] if others else ():
-            each.had_company = True
+            each.ran_concurrently = True
 
     # Progress.
 
@@ -626,8 +628,8 @@ def _mark_interrupted(record: Search) -> None:
     record.why_stopped, record.why_not_repeated = "the search was interrupted", "interrupted"
 
 
-def _samples_for(trial: PlannedTrial) -> object:
-    """Return the same for all trials that are compared with the same samples."""
+def _reference_runs_for(trial: PlannedTrial) -> object:
+    """Return the same for all trials that are compared with the same reference runs."""
     fault = trial.fault
     return frozenset([fault["request"], fault.get("with")]), fault.get("race") == "two-users"
 

@@ -18,7 +18,7 @@ from typing import Annotated, Any, ClassVar, Literal
 import msgspec
 
 SCENARIO = "run of the scenario"
-"""The operation that starts a copy of `workload.scenario`. The history has only the requests of that copy."""
+"""The operation that runs `workload.scenario` once. The history has only the requests of that iteration."""
 
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 """A fraction of all operations."""

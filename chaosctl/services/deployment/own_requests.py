@@ -17,9 +17,9 @@ from chaosctl.services.deployment.deployment import ServiceDeployment
 from chaosctl.services.deployment.preflight import try_application
 from chaosctl.services.linux.carrier import Carrier
 from chaosctl.services.requests.application import Application
-from chaosctl.services.requests.iterations import Copies
+from chaosctl.services.requests.iterations import Iterations
 from chaosctl.services.requests.queries import Queries
-from chaosctl.services.requests.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
+from chaosctl.services.requests.rate import MAX_ITERATION_RATE, MAX_RATE, Attempt, choose_rate
 from chaosctl.services.requests.relay import Relay
 from chaosctl.services.requests.scenario_guard import ScenarioGuard
 from chaosctl.services.requests.workload import ApplicationWorkload
@@ -33,7 +33,7 @@ class OwnRequestsDeployment(ServiceDeployment):
 
     serving = Serving.EVERY_NODE
     _nursery: trio.Nursery
-    """Runs the copies of a scenario. It is open while `carry_traffic` runs."""
+    """Runs the iterations of a scenario. It is open while `carry_traffic` runs."""
 
     def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
         super().__init__(parts, carrier, why_no_power_cut)
@@ -74,7 +74,7 @@ class OwnRequestsDeployment(ServiceDeployment):
         if settings.scenario:
             attempts.append(await self._add_scenario())
         if settings.rate is None and not settings.script:
-            rate = await choose_rate(attempts, MAX_COPY_RATE if settings.scenario else MAX_RATE)
+            rate = await choose_rate(attempts, MAX_ITERATION_RATE if settings.scenario else MAX_RATE)
             self.parts.clients.rate = rate
             self.parts.journal.event(RateChosen, rate=rate)
 
@@ -82,10 +82,10 @@ class OwnRequestsDeployment(ServiceDeployment):
         return (await self.parts.clients.complete(self._workload.scripted(name, None))).is_answer
 
     async def _add_scenario(self) -> Attempt:
-        """Warm up the scenario, and return how to run one more copy. Raises RunError if it is not usable."""
+        """Warm up the scenario, and return how to run one more iteration. Raises RunError if it is not usable."""
         parts = self.parts
         (nodes,) = (parts.placement[name] for name, table in parts.experiment.system.services.items() if table.entry)
-        copies = Copies(
+        iterations = Iterations(
             parts.experiment.workload,
             self.relay,
             parts.clients,
@@ -95,11 +95,11 @@ class OwnRequestsDeployment(ServiceDeployment):
             self._nursery,
             hang_ns=parts.recovery_timeout_ns,
         )
-        copies.join_load()
-        await copies.warm_up(nodes)
+        iterations.join_load()
+        await iterations.warm_up(nodes)
         self._workload.add_scenario(nodes)
         turns = cycle(nodes)
-        return lambda: copies.run(next(turns))
+        return lambda: iterations.run(next(turns))
 
     async def read_finally(self) -> None:
         """Read the effects with the file's queries, in place of the workload's final reads."""

@@ -161,7 +161,7 @@ class Steps(msgspec.Struct):
     async def _send_during_fault(self, planned: PlannedFault) -> None:
         """Send the extra requests that a fault needs, such as a burst of resets, for as long as it is active."""
         round_count = planned.fault.extra_requests() * len(self.workload.nodes) // PARALLEL_PROBES
-        # Copies of a scenario start rarely, so a short fault could fall between two.
+        # Iterations of a scenario start rarely, so a short fault could fall between two.
         for _ in range(max(round_count, 1 if self.experiment.workload.scenario else 0)):
             if planned.active_count:
                 self._send_probes(self.workload.last_writes(PARALLEL_PROBES, self.recovery.random), self.workload.nodes)

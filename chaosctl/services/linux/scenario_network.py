@@ -1,9 +1,9 @@
-"""Gives each copy of a scenario a network of its own, so that a test with fixed addresses cannot reach real data.
+"""Gives each iteration of a scenario a network of its own, so that a test with fixed addresses cannot reach real data.
 
-A Compose project publishes ports on this machine, and the user's own stack may run there. In a copy's network, the same
-ports lead to the containers of the run, and nothing else is reachable:
+A Compose project publishes ports on this machine, and the user's own stack may run there. In an iteration's network,
+the same ports lead to the containers of the run, and nothing else is reachable:
 
-    localhost:8000, and BASE_URL --> the runner, as the requests of this copy
+    localhost:8000, and BASE_URL --> the runner, as the requests of this iteration
     localhost:5432               --> the run's database, without faults
 
 A child process creates the networks, because an ordinary user could not leave one again (see loopback.py). It passes
@@ -45,11 +45,11 @@ NO_ENGINE = {"DOCKER_HOST": "unix:///chaosctl/keeps/docker/from/a/scenario", "DO
 
 
 @dataclass
-class CopyNetwork:
-    """Where one copy runs. The caller must `close` it."""
+class IterationNetwork:
+    """Where one iteration runs. The caller must `close` it."""
 
     http_listeners: list[socket.socket]
-    """They get the copy's requests. The first is at BASE_URL."""
+    """They get the iteration's requests. The first is at BASE_URL."""
     other_listeners: dict[socket.socket, Forward] = field(default_factory=dict)
     command_prefix: list[str] = field(default_factory=list)
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -64,15 +64,15 @@ class CopyNetwork:
             os.close(self.namespace_fd)
 
 
-def _in_machines_network() -> CopyNetwork:
-    return CopyNetwork([socket.create_server(("127.0.0.1", 0), backlog=socket.SOMAXCONN)])
+def _in_machines_network() -> IterationNetwork:
+    return IterationNetwork([socket.create_server(("127.0.0.1", 0), backlog=socket.SOMAXCONN)])
 
 
-# No argument of `Copy`, so that no caller can start a scenario outside its network by leaving it out.
-_make_network: ContextVar[Callable[[], CopyNetwork]] = ContextVar("make_network", default=_in_machines_network)
+# No argument of `Iteration`, so that no caller can start a scenario outside its network by leaving it out.
+_make_network: ContextVar[Callable[[], IterationNetwork]] = ContextVar("make_network", default=_in_machines_network)
 
 
-def network_for_copy() -> CopyNetwork:
+def network_for_iteration() -> IterationNetwork:
     """Return a new network inside a block of `isolating_scenarios`, or else this machine's. Raises RunError."""
     return _make_network.get()()
 
@@ -88,7 +88,7 @@ def isolating_scenarios(
     with ExitStack() as resources:
         maker = resources.enter_context(_NetworkMaker(http_ports, forwards)) if is_wanted else None
 
-        def in_shared_network() -> CopyNetwork:
+        def in_shared_network() -> IterationNetwork:
             _require_silence(real_addresses, is_chosen=not is_wanted)
             network = _in_machines_network()
             network.environment = NO_ENGINE
@@ -124,7 +124,7 @@ class _NetworkMaker:
     def works(self) -> bool:
         return bool(shutil.which("nsenter") and self._channel.recv(1, socket.MSG_PEEK))
 
-    def take(self) -> CopyNetwork:
+    def take(self) -> IterationNetwork:
         descriptors: list[int] = []
         with suppress(OSError):
             _data, descriptors, _flags, _address = socket.recv_fds(self._channel, 1, 1 + len(self._ports))
@@ -138,7 +138,7 @@ class _NetworkMaker:
         is_ours = os.path.samefile(user_namespace, "/proc/self/ns/user")
         user_options = [] if is_ours else [f"--user={user_namespace}", "--preserve-credentials"]
         ports = ", ".join(map(str, self._ports))
-        return CopyNetwork(
+        return IterationNetwork(
             http_listeners=listeners[: len(self._http_ports)],
             other_listeners=dict(zip(listeners[len(self._http_ports) :], self._forwards.values(), strict=True)),
             command_prefix=["nsenter", *user_options, f"--net=/proc/{os.getpid()}/fd/{namespace_fd}", "--"],

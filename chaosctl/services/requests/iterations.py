@@ -1,11 +1,13 @@
-"""A scenario under load: each time that the workload chooses the operation `SCENARIO`, a new copy of it runs.
+"""A scenario under load: each time that the workload chooses the operation `SCENARIO`, a new iteration of it runs.
 
-A copy sends several requests that depend on each other, such as "create a cart, fill it, pay". So:
+An iteration sends several requests that depend on each other, such as "create a cart, fill it, pay". So:
 
-- Recovery looks at whole copies: after a fault, a new one must pass at each replica. A copy stays with its replica.
-- Metrics count each copy with the same requests, which the warm-up has learned. If it gives up after "create a cart",
-  the other two count as failed too. Further requests, such as retries and polls, are probes and do not count.
-  Otherwise an outage would cost one request per copy, and a copy that polls for lost work would improve availability.
+- Recovery looks at whole iterations: after a fault, a new one must pass at each replica. An iteration stays with its
+  replica.
+- Metrics count each iteration with the same requests, which the warm-up has learned. If it gives up after "create a
+  cart", the other two count as failed too. Further requests, such as retries and polls, are probes and do not count.
+  Otherwise an outage would cost one request per iteration, and an iteration that polls for lost work would improve
+  availability.
 """
 
 from collections import Counter
@@ -16,7 +18,7 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned
+from chaosctl.analysis.history.event_types.runner import IterationFailed, ScenarioLearned
 from chaosctl.analysis.history.records import Operation
 from chaosctl.experiment.model import WorkloadTable
 from chaosctl.runner.health import Health
@@ -25,27 +27,27 @@ from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import SCENARIO, Invocation
 from chaosctl.services.requests.relay import Relay, is_from_scenario
-from chaosctl.services.requests.scenario import MAX_REQUESTS, Copy, Request
+from chaosctl.services.requests.scenario import MAX_REQUESTS, Iteration, Request
 from chaosctl.services.requests.scenario_output import failed_assertion
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
-MAX_COPIES = 16
-"""Each copy is a process on the machine of the application. Beyond this number, only probes start."""
+MAX_ITERATIONS = 16
+"""Each iteration is a process on the machine of the application. Beyond this number, only probes start."""
 
-WARM_UP_COPIES = 3
+WARM_UP_ITERATIONS = 3
 
 SLOW_FACTOR = 5
-"""A copy is ended when it has taken this multiple of its usual time, and two timeouts of a request."""
+"""An iteration is ended when it has taken this multiple of its usual time, and two timeouts of a request."""
 
 POLL_NS = 5 * NS_PER_MS
 
 _Place = tuple[str, int]
-"""The name of a request, and how many with that name its copy has sent, itself included."""
+"""The name of a request, and how many with that name its iteration has sent, itself included."""
 
 
 @dataclass
-class _CopyLog:
-    """What one copy has sent, and what went wrong."""
+class _IterationLog:
+    """What one iteration has sent, and what went wrong."""
 
     sent: Counter[str] = field(default_factory=Counter)
     errors: list[str] = field(default_factory=list)
@@ -53,12 +55,12 @@ class _CopyLog:
     outage_statuses: dict[_Place, int] = field(default_factory=dict)
     """The statuses of those errors."""
     hang: str = ""
-    """Why chaosctl has ended the copy, if it has."""
+    """Why chaosctl has ended the iteration, if it has."""
 
 
 @dataclass
-class Copies:
-    """Runs the copies for `Clients`, and tells `health` how they end. `hang_ns` is how long one may be silent."""
+class Iterations:
+    """Runs the iterations for `Clients`, and tells `health` how they end. `hang_ns` is how long one may be silent."""
 
     settings: WorkloadTable
     relay: Relay
@@ -70,7 +72,7 @@ class Copies:
     hang_ns: int
     running_count: int = 0
     _usual_requests: Counter[str] = field(default_factory=Counter)
-    """The requests, by name, that every copy of the warm-up has sent."""
+    """The requests, by name, that every iteration of the warm-up has sent."""
     _usual_refusals: set[int] = field(default_factory=set)
     """The statuses 4xx that the warm-up has seen. Others count as failed: a 401 may mean that a database is down."""
     _expected: dict[_Place, int] = field(default_factory=dict)
@@ -78,7 +80,7 @@ class Copies:
     _max_length_s: float = float("inf")
 
     def join_load(self) -> None:
-        """Have the clients hand over each `SCENARIO`. From now on, `health` hears of whole copies."""
+        """Have the clients hand over each `SCENARIO`. From now on, `health` hears of whole iterations."""
         self.clients.on_outcome.remove(self.health.saw_outcome)
         self.clients.on_outcome.append(self._saw_outcome)
         self.clients.delegate = self
@@ -89,40 +91,40 @@ class Copies:
             self.health.saw_outcome(invocation, node, sent_ns, row)
 
     async def warm_up(self, nodes: tuple[str, ...]) -> None:
-        """Run copies one after the other, and learn their requests. Raises RunError if the scenario is not usable."""
-        for number in range(max(WARM_UP_COPIES, len(nodes))):
+        """Run the scenario a few times in a row, and learn its requests. Raises RunError if it is not usable."""
+        for number in range(max(WARM_UP_ITERATIONS, len(nodes))):
             node = nodes[number % len(nodes)]
             since_ns = self.clock.now_ns()
-            with closing(self._new_copy(node)) as copy:
-                log = await self._serve(copy, node, is_probe=False)
-                if number == 0 and copy.exit_status == 0 and log.outage_statuses:
+            with closing(self._new_iteration(node)) as iteration:
+                log = await self._serve(iteration, node, is_probe=False)
+                if number == 0 and iteration.exit_status == 0 and log.outage_statuses:
                     await self._learn_expected(log, node)
                     self._usual_requests = log.sent
-                    continue  # The next copy shows the errors that are left.
-                self._require_usable(copy, log, is_first=number == 0)
-                self._tell_health(copy, log, node, since_ns)
+                    continue  # The next iteration shows the errors that are left.
+                self._require_usable(iteration, log, is_first=number == 0)
+                self._tell_health(iteration, log, node, since_ns)
             self._usual_requests = self._usual_requests & log.sent if number else log.sent
         usual_s = (self.clock.now_ns() - since_ns) / NS_PER_S
         self._max_length_s = SLOW_FACTOR * usual_s + 2 * self.settings.timeout
         self.journal.event(ScenarioLearned, request_count=self._usual_requests.total())
 
-    async def _learn_expected(self, log: _CopyLog, node: str) -> None:
-        """Learn which errors of a copy that passed are expected: the scenario fails with a success in their place."""
+    async def _learn_expected(self, log: _IterationLog, node: str) -> None:
+        """Learn which errors of a passed iteration are expected: with a success instead, the scenario fails."""
         for place, status in log.outage_statuses.items():
-            with closing(self._new_copy(node)) as copy:
-                await self._serve(copy, node, is_probe=True, feigned_success=place)
-                if copy.exit_status:
+            with closing(self._new_iteration(node)) as iteration:
+                await self._serve(iteration, node, is_probe=True, feigned_success=place)
+                if iteration.exit_status:
                     self._expected[place] = status
 
-    def _require_usable(self, copy: Copy, log: _CopyLog, *, is_first: bool) -> None:
+    def _require_usable(self, iteration: Iteration, log: _IterationLog, *, is_first: bool) -> None:
         if log.hang:
-            raise copy.hang_error(log.hang)
+            raise iteration.hang_error(log.hang)
         if log.errors:
             advice = "Mend the application, or raise workload.timeout"
-            raise copy.error(f"fails without any fault: {log.errors[0]}", advice)
-        copy.require_passed(is_first=is_first)
+            raise iteration.error(f"fails without any fault: {log.errors[0]}", advice)
+        iteration.require_passed(is_first=is_first)
         if not log.sent:
-            raise copy.silence_error()
+            raise iteration.silence_error()
 
     # For `Clients`.
 
@@ -130,15 +132,15 @@ class Copies:
         return invocation.f == SCENARIO
 
     def start(self, invocation: Invocation, node: str) -> None:
-        """Start a copy, unless too many run."""
-        if self.running_count >= MAX_COPIES and not invocation.probe:
-            self.skip(node, f"{MAX_COPIES} copies of the scenario were still running")
+        """Start an iteration, unless too many run."""
+        if self.running_count >= MAX_ITERATIONS and not invocation.probe:
+            self.skip(node, f"{MAX_ITERATIONS} iterations of the scenario were still running")
             return
         self.running_count += 1
         self.nursery.start_soon(self._run_and_count, invocation, node)
 
     def skip(self, node: str, why: str) -> None:
-        """Record the requests of a copy that was due, but does not start."""
+        """Record the requests of an iteration that was due, but does not start."""
         self._record_unsent(self._usual_requests, node, why)
 
     async def _run_and_count(self, invocation: Invocation, node: str) -> None:
@@ -147,24 +149,26 @@ class Copies:
         if invocation.probe:
             self.clients.pending_probes -= 1
 
-    # One copy.
+    # One iteration.
 
     async def run(self, node: str, *, is_probe: bool = False) -> bool:
-        """Run a copy to its end, and return whether it has passed."""
+        """Run an iteration to its end, and return whether it has passed."""
         since_ns = self.clock.now_ns()
-        with closing(self._new_copy(node)) as copy:
-            log = await self._serve(copy, node, is_probe=is_probe)
-            has_passed = self._tell_health(copy, log, node, since_ns)
+        with closing(self._new_iteration(node)) as iteration:
+            log = await self._serve(iteration, node, is_probe=is_probe)
+            has_passed = self._tell_health(iteration, log, node, since_ns)
         if not has_passed and not is_probe:
             self._record_unsent(self._usual_requests - log.sent, node, "the scenario did not get that far")
         return has_passed
 
-    def _new_copy(self, node: str) -> Copy:
-        return Copy(self.settings, self.nursery, partial(self.relay.tunnel, node), self.relay.guard)
+    def _new_iteration(self, node: str) -> Iteration:
+        return Iteration(self.settings, self.nursery, partial(self.relay.tunnel, node), self.relay.guard)
 
-    async def _serve(self, copy: Copy, node: str, *, is_probe: bool, feigned_success: _Place | None = None) -> _CopyLog:
-        """Pass on each request at once, until the copy ends or hangs."""
-        log = _CopyLog()
+    async def _serve(
+        self, iteration: Iteration, node: str, *, is_probe: bool, feigned_success: _Place | None = None
+    ) -> _IterationLog:
+        """Pass on each request at once, until the iteration ends or hangs."""
+        log = _IterationLog()
         refusals = sorted(self._usual_refusals) if self.journal.has_begun else None
 
         async def pass_on(request: Request, place: _Place, *, is_extra: bool) -> None:
@@ -180,8 +184,8 @@ class Copies:
 
         with trio.move_on_after(self._max_length_s) as time_limit:
             async with trio.open_nursery() as requests:
-                while not log.hang and await self._has_next_request(copy, log):
-                    request = copy.requests.popleft()
+                while not log.hang and await self._has_next_request(iteration, log):
+                    request = iteration.requests.popleft()
                     log.sent[request.name] += 1
                     is_extra = self.journal.has_begun and log.sent[request.name] > self._usual_requests[request.name]
                     requests.start_soon(
@@ -193,26 +197,26 @@ class Copies:
             log.hang = f"it had not ended after {self._max_length_s:.0f} s"
         return log
 
-    async def _has_next_request(self, copy: Copy, log: _CopyLog) -> bool:
+    async def _has_next_request(self, iteration: Iteration, log: _IterationLog) -> bool:
         def is_silent() -> bool:
-            return not copy.requests and copy.exit_status is None
+            return not iteration.requests and iteration.exit_status is None
 
         await self.clock.wait_while(is_silent, timeout_ns=self.hang_ns + to_ns(self.settings.timeout), poll_ns=POLL_NS)
         if is_silent():
             log.hang = f"it sent no request for {self.hang_ns / NS_PER_S:g} s, and did not end"
-        return bool(copy.requests)
+        return bool(iteration.requests)
 
-    def _tell_health(self, copy: Copy, log: _CopyLog, node: str, since_ns: int) -> bool:
-        """Report a copy as one operation, and return whether it has passed.
+    def _tell_health(self, iteration: Iteration, log: _IterationLog, node: str, since_ns: int) -> bool:
+        """Report an iteration as one operation, and return whether it has passed.
 
         One that fails although all its requests were answered counts as refused. So a control run without faults tells
         whether it has only used something up (control_run.py).
         """
         row = Operation(index=0, time=self.clock.now_ns(), process=0, type="ok", f=SCENARIO, node=node)
-        if why := _why_failed(copy, log):
+        if why := _why_failed(iteration, log):
             row.type, row.error, row.refused = "fail", [why], not log.errors
             if self.journal.has_begun:  # Before that, `choose_rate` may overload the application on purpose.
-                self.journal.event(CopyFailed, node=node, why=why)
+                self.journal.event(IterationFailed, node=node, why=why)
         self.health.saw_outcome(Invocation(SCENARIO, node=node), node, since_ns, row)
         return row.type == "ok"
 
@@ -221,13 +225,13 @@ class Copies:
             self.clients.record_not_sent(Invocation(name, node=node), why)
 
 
-def _why_failed(copy: Copy, log: _CopyLog) -> str:
-    """Return why a copy has failed, or "" if it has passed. A server error counts even if the scenario ignores it."""
+def _why_failed(iteration: Iteration, log: _IterationLog) -> str:
+    """Return why an iteration has failed, or "". A server error counts even if the scenario ignores it."""
     if log.errors:
         return log.errors[0]
     if log.hang:
         return log.hang
-    if copy.exit_status:
-        output = copy.last_output()
-        return f"it ended with status {copy.exit_status}" + (f": {failed_assertion(output)}" if output else "")
+    if iteration.exit_status:
+        output = iteration.last_output()
+        return f"it ended with status {iteration.exit_status}" + (f": {failed_assertion(output)}" if output else "")
     return ""

@@ -13,8 +13,8 @@ from chaosctl.support.units import round_rate
 MAX_RATE = 10.0
 """Operations per second. Each causes many messages, and a single worker must keep up."""
 
-MAX_COPY_RATE = 2.0
-"""Copies of a scenario per second. Each is a process, with several requests."""
+MAX_ITERATION_RATE = 2.0
+"""Iterations of a scenario per second. Each is a process, with several requests."""
 
 ROUNDS = 3
 
@@ -22,7 +22,7 @@ CLIENT_COUNTS = (1, 4)
 """An application that mostly waits for others serves more with several clients."""
 
 Attempt = Callable[[], Awaitable[bool]]
-"""Sends an operation, or runs a copy of the scenario. Returns whether the application has served it."""
+"""Sends an operation, or runs an iteration of the scenario. Returns whether the application has served it."""
 
 
 async def choose_rate(attempts: list[Attempt], max_rate: float) -> float:

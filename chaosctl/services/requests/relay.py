@@ -1,4 +1,4 @@
-"""Sends one request to an application and awaits its answer, for trials and for the copies of a scenario under load.
+"""Sends one request to an application and awaits its answer, for trials and for a scenario under load.
 
 The HTTP request of a scenario may be long, and may hold secrets that must stay out of the message log. So the client's
 message only names a file with the request, and another one to which the adapter writes the response.

@@ -1,11 +1,12 @@
-"""Runs the scenario, a command that sends HTTP requests. A *copy* is one run of it, and plays one user.
+"""Runs the scenario, a command that sends HTTP requests. An *iteration* is one run of it, and plays one user.
 
-    scenario --> BASE_URL, a port of this copy --> the runner --> adapter --> the application
+    scenario --> BASE_URL, a port of this iteration --> the runner --> adapter --> the application
 
-Each copy has its own port and its own ID. A request waits here until the runner passes it on, so the runner decides the
-order of the requests of all copies. It may also send one twice. The scenario gets only one response to each.
+Each iteration has its own port and its own ID. A request waits here until the runner passes it on, so the runner
+decides the order of the requests of all iterations. It may also send one twice. The scenario gets only one response to
+each.
 
-Under Compose, each copy also has its own network, in which the project's published HTTP port is that port.
+Under Compose, each iteration also has its own network, in which the project's published HTTP port is that port.
 """
 
 import os
@@ -31,7 +32,7 @@ from chaosctl.experiment.model import WorkloadTable
 from chaosctl.experiment.placeholders import fill_text
 from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES, RelayedRequest, Response
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.scenario_network import Forward, network_for_copy
+from chaosctl.services.linux.scenario_network import Forward, network_for_iteration
 from chaosctl.services.requests.logs import FailsWithoutFault, LogMark
 from chaosctl.services.requests.scenario_guard import ScenarioGuard
 from chaosctl.services.requests.scenario_output import excerpt
@@ -65,9 +66,9 @@ class Request:
     """A request of a scenario, or an operation of the file."""
 
     name: str
-    """Such as `POST /orders/*/pay`: the same in every copy."""
+    """Such as `POST /orders/*/pay`: the same in every iteration."""
     key: str
-    """The ID of its copy, or of the operation."""
+    """The ID of its iteration, or of the operation."""
     http: RelayedRequest | None = None
     """None for an operation, which the adapter builds from the file."""
     is_idempotent: bool = False
@@ -105,7 +106,7 @@ class Request:
         return self.response
 
 
-class Copy:
+class Iteration:
     """One run of the scenario. It serves its port in `nursery` until `close`. Raises RunError if it cannot start."""
 
     def __init__(self, workload: WorkloadTable, nursery: trio.Nursery, tunnel: Tunnel, guard: ScenarioGuard) -> None:
@@ -126,7 +127,7 @@ class Copy:
         self._first_failed_request: Request | None = None
         self._scope = trio.CancelScope()
         self._output = tempfile.TemporaryFile()  # noqa: SIM115 - until `close`.
-        self._network = network = network_for_copy()
+        self._network = network = network_for_iteration()
         address = Address("127.0.0.1", network.http_listeners[0].getsockname()[1])
         url = f"http://{address.host}:{address.port}"
         own_variables = {"BASE_URL": url, "CHAOSCTL_ID": self.id, "no_proxy": "127.0.0.1,localhost"}
@@ -160,7 +161,7 @@ class Copy:
 
     def is_busy(self) -> bool:
         """Return whether a thread of the scenario runs, or waits for a core, a disk or the guard."""
-        return self._guard.keeps_a_copy_waiting() or not is_waiting(self._process.pid)
+        return self._guard.keeps_a_iteration_waiting() or not is_waiting(self._process.pid)
 
     def close(self) -> None:
         """End the scenario, with all its processes."""
@@ -176,7 +177,7 @@ class Copy:
         return excerpt(mask_bytes(data).decode(errors="replace"))
 
     def require_passed(self, *, is_first: bool) -> None:
-        """Raise RunError if this copy, which has met no fault, has ended with an error."""
+        """Raise RunError if this iteration, which has met no fault, has ended with an error."""
         status = self.exit_status
         if status and is_first:
             advice = "It must pass" if self._last_request else "It must send to $BASE_URL, and pass"
@@ -212,7 +213,7 @@ class Copy:
         return FailsWithoutFault(text, request.log_mark) if request else RunError(text)
 
     def _own_doing(self) -> str:
-        """Return how chaosctl has made this copy fail, or ""."""
+        """Return how chaosctl has made this iteration fail, or ""."""
         if cut := next((request for request in self._all_requests if request.is_cut_off), None):
             return f"{cut.name} took longer than workload.timeout, so chaosctl cut it off. Raise workload.timeout."
         if self.abandoned_request and self._was_kept_waiting:
@@ -278,12 +279,12 @@ async def _accept_at(listening_socket: socket.socket, handle: Forward, nursery: 
             nursery.start_soon(serve, await listener.accept())
 
 
-def _as_request(http: RelayedRequest, copy_id: str) -> Request:
+def _as_request(http: RelayedRequest, iteration_id: str) -> Request:
     path = mask_name(urlsplit(http.target).path.encode())
     has_key = idempotency_key((name.encode(), b"set") for name in http.headers) is not None
     kind, operation = _graphql_operation(http.body)
     name = f"{http.method} {path} {operation}".rstrip()
-    return Request(name, copy_id, http, is_idempotent=has_key, is_query=kind == "query")
+    return Request(name, iteration_id, http, is_idempotent=has_key, is_query=kind == "query")
 
 
 def _graphql_operation(body: bytes) -> tuple[str, str]:

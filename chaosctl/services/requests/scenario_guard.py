@@ -49,11 +49,11 @@ REFUSED = Finding(
 
 
 class ScenarioGuard:
-    """Starts the copies of a scenario, and answers their calls of connect(2)."""
+    """Starts the iterations of a scenario, and answers their calls of connect(2)."""
 
     def __init__(self, experiment: Experiment, journal: Journal) -> None:
         self.refusals: list[str] = []
-        """A note for each address that a copy was kept from."""
+        """A note for each address that an iteration was kept from."""
         system = experiment.system
         has_programs = any(service.start for service in system.services.values()) and not system.compose
         self._is_active = bool(experiment.workload.scenario) and has_programs and can_filter()
@@ -69,7 +69,7 @@ class ScenarioGuard:
         self._filter_fd: int | None = None
 
     def start(self, popen: Callable[[], subprocess.Popen[bytes]], base_address: Address) -> subprocess.Popen[bytes]:
-        """Start a copy, whose BASE_URL is at `base_address`."""
+        """Start an iteration, whose BASE_URL is at `base_address`."""
         if not self._is_active:
             return popen()
         if self._filter_fd is None:  # The run is ending.
@@ -77,7 +77,7 @@ class ScenarioGuard:
         self._base_addresses.add(base_address)
         return self._starter.submit(popen).result()
 
-    def keeps_a_copy_waiting(self) -> bool:
+    def keeps_a_iteration_waiting(self) -> bool:
         return self._filter_fd is not None and has_waiting_call(self._filter_fd)
 
     async def answer_calls(self) -> None:
@@ -89,7 +89,7 @@ class ScenarioGuard:
             async with trio.open_nursery() as nursery:
                 while True:
                     await trio.lowlevel.wait_readable(filter_fd)
-                    if call := next_call(filter_fd):  # At most one task for each thread of a copy.
+                    if call := next_call(filter_fd):  # At most one task for each thread of an iteration.
                         nursery.start_soon(self._answer, filter_fd, call)
         finally:
             self._filter_fd = None

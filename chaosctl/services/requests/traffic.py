@@ -147,7 +147,7 @@ class Traffic:
     def _follow(self, ids: frozenset[str], *, is_new: bool) -> None:
         """Follow the IDs of one request. A retry or an answer keeps the time of the first attempt.
 
-        All requests of a scenario share the ID of their copy, so each of them `is_new`.
+        All requests of a scenario share the ID of their iteration, so each of them `is_new`.
         """
         sent_ns = (None if is_new else self.request_ns(ids)) or self.journal.now_ns()
         for request_id in ids:

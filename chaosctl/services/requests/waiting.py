@@ -1,6 +1,6 @@
 """The wait for late work: look again until the work is done, or has made no progress for long enough.
 
-Samples, trials, probes and runs under load differ only in what they look at, and in how long is enough.
+Reference runs, trials, probes and runs under load differ only in what they look at, and in how long is enough.
 """
 
 import math

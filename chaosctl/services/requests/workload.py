@@ -47,13 +47,13 @@ class ApplicationWorkload(Workload):
         self.refusals = dict.fromkeys(self._tables, CONDITION_FAILED)  # type: ignore[misc]
 
     def add_scenario(self, nodes: tuple[str, ...]) -> None:
-        """Let `next` also choose copies of the scenario, for these nodes."""
+        """Let `next` also choose iterations of the scenario, for these nodes."""
         self._next_replica[SCENARIO] = cycle(nodes)
 
-    def of_scenario(self, name: str, copy_id: str, node: str, extra: Body) -> Invocation:
+    def of_scenario(self, name: str, iteration_id: str, node: str, extra: Body) -> Invocation:
         """Return the operation for a request of a scenario. `extra` names the file with the request itself."""
         self.refusals[name] = CONDITION_FAILED
-        return Invocation(name, copy_id, node=node, extra=extra)
+        return Invocation(name, iteration_id, node=node, extra=extra)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if not self._next_replica or (self.is_holding and random.random() > RATE_SHARE_WHILE_HOLDING):
@@ -86,4 +86,4 @@ class ApplicationWorkload(Workload):
 
     def last_writes(self, count: int, random: Random) -> list[Invocation]:
         """Return ordinary operations to send just before a crash. The default would call our `race`, and get none."""
-        return super().race(1 if SCENARIO in self._next_replica else count, random)  # A copy has many requests.
+        return super().race(1 if SCENARIO in self._next_replica else count, random)  # An iteration has many requests.

@@ -27,7 +27,7 @@ from tests.services.requests.test_application import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.scaled, pytest.mark.timeout(900)]
 
-SAMPLE_SIZE = 350 if IS_FULL else 25
+REFERENCE_RUN_SIZE = 350 if IS_FULL else 25
 """Per store. Some change nothing, and do not count. After a change to the rules, try all with 1200."""
 CONTROL_EVERY = 20
 
@@ -60,7 +60,7 @@ def ending_of(damage, injection):
         assert symptom.is_question or not symptom.doubt, symptom
         return "question" if symptom.is_question else "failure"
     account = Account([])
-    account.add(injection._sampler.judge, ["POST /open/*", "POST /buy/*"], [injection.trial])
+    account.add(injection._harness.judge, ["POST /open/*", "POST /buy/*"], [injection.trial])
     if any(damage.varying in names for names in account.not_compared().values()):
         return "listed"
     return "silent"
@@ -68,18 +68,20 @@ def ending_of(damage, injection):
 
 def try_damages(kind, tunnel, injection, endings):
     with closing(shop.connect(kind, f"{tunnel}:1")) as db:
-        store = (Keys if kind == "redis" else Tables)(db, kind, injection.trial.key)
+        store = (Keys if kind == "redis" else Tables)(db, kind, injection.trial.injection.key)
         damages = list(store.damages())
         random.Random(1).shuffle(damages)
         tried = {(place, store.content(place)) for place in {damage.place for damage in damages}}
-        for number, damage in enumerate(damages[:SAMPLE_SIZE]):
+        for number, damage in enumerate(damages[:REFERENCE_RUN_SIZE]):
             if number % CONTROL_EVERY == 0:
                 assert trio.from_thread.run(injection.read) is None, "the store passes without a damage"
             trio.from_thread.run_sync(injection._client.forget_messages)  # Ours would slow each reading down.
             store.run(damage.commands)
             if (state := (damage.place, store.content(damage.place))) not in tried:
                 tried.add(state)
-                endings[ending_of(damage, injection)].append(str(damage.commands).replace(injection.trial.key, "OWN"))
+                endings[ending_of(damage, injection)].append(
+                    str(damage.commands).replace(injection.trial.injection.key, "OWN")
+                )
             store.repair(damage.place)
 
 
@@ -91,7 +93,7 @@ def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kin
 
     async def send_and_damage(injection, *arguments):
         await send(injection, *arguments)
-        assert not injection.trial.missed
+        assert not injection.trial.not_injected_reason
         await trio.to_thread.run_sync(try_damages, kind, tunnel, injection, endings)  # This thread runs the proxy.
 
     monkeypatch.setattr(Injection, "run", send_and_damage)

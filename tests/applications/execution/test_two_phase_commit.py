@@ -42,7 +42,9 @@ def run_trials(folder, name, *trials, change=("", "")):
 
     planned = {trial.name for trial in default_plan(judge.warm_up, judge.warm_up.requests)}
     assert {f"{fault} at api -> {server}: {label} [POST /transfers]" for fault, server, label in trials} <= planned
-    assert not any(each.trial.missed or each.trial.outage or each.trial.not_outlasted for each in judgements)
+    assert not any(
+        each.trial.not_injected_reason or each.trial.outage or each.trial.hold.not_outlasted for each in judgements
+    )
     return [each.symptom for each in judgements]
 
 

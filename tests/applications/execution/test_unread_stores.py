@@ -7,7 +7,7 @@ import pytest
 
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.applications.records.trials import Sampled, WarmedUp
+from chaosctl.applications.records.trials import ReferenceRunEnded, WarmedUp
 from tests.applications.execution.test_explore_application import explore, run_chaosctl
 from tests.applications.execution.test_scenarios import require
 from tests.services.requests.test_application import with_program
@@ -46,7 +46,9 @@ def test_each_request_has_its_own_unread_stores():
     run = read_run(Path(result["folder"]))
     (event,) = events_of(run.recording, WarmedUp)
     assert [list(request.unread_stores) for request in event.warm_up.requests] == [["points"], ["vault"], []]
-    assert {change.table for each in events_of(run.recording, Sampled) for change in each.sample.changes} == {"notes"}
+    assert {
+        change.table for each in events_of(run.recording, ReferenceRunEnded) for change in each.reference_run.changes
+    } == {"notes"}
     assert "WebSocket" in str(result["not_tested"])
     assert run.verdict.why == result["why"]
 

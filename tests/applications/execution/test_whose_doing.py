@@ -7,7 +7,7 @@ import pytest
 from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.applications.records.trials import Sampled, TrialEnded, WarmedUp
+from chaosctl.applications.records.trials import ReferenceRunEnded, TrialEnded, WarmedUp
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import ExitCode, RunError
@@ -63,12 +63,12 @@ time.sleep(600)
 """
 
 
-def test_no_sample_is_taken_while_migrations_run_in_the_background():
+def test_no_reference_run_is_taken_while_migrations_run_in_the_background():
     copy_example("lock")
     Path("late.py").write_text(MIGRATIONS)
     run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED, 'system.services.late.start=["python3", "late.py"]')
-    samples = events_of(read_run(Path("results/expired-lock/latest").resolve()).recording, Sampled)
-    assert {change.table for event in samples for change in event.sample.changes} == {"accounts"}
+    reference_runs = events_of(read_run(Path("results/expired-lock/latest").resolve()).recording, ReferenceRunEnded)
+    assert {change.table for event in reference_runs for change in event.reference_run.changes} == {"accounts"}
 
 
 @pytest.mark.linux
@@ -86,7 +86,7 @@ def test_the_usual_status_of_a_request_is_no_outage(status):
 
 def test_a_scenario_that_we_keep_waiting_is_not_blamed():
     (ended,) = events_of(run("", ['kind = "delay"\namount = "11s"']), TrialEnded)
-    assert ended.trial.has_scenario_timed_out
+    assert ended.trial.scenario.has_timed_out
 
 
 def test_our_own_timeout_is_named():

@@ -13,7 +13,7 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.exploration import read_search
 
 FOLDER = Path(__file__).with_name("recorded")
-EVENTS = ("warmed_up", "sampled", "restart_sampled", "trial_ended")
+EVENTS = ("warmed_up", "reference_run_ended", "restart_observed", "trial_ended")
 
 
 def keep(name: str, folder: Path) -> None:
@@ -22,7 +22,9 @@ def keep(name: str, folder: Path) -> None:
     for number, run in enumerate(read_search(folder).runs):
         for row in read_run(folder.joinpath(*run.path)).recording.events:
             if row.event in EVENTS and not run.repeats:
-                row.fields.get("trial", {}).update(messages=[], second_messages=[])
+                trial = row.fields.get("trial", {})
+                trial.get("observation", {}).pop("messages", None)
+                trial.get("injection", {}).pop("second_messages", None)
                 lines.append(msgspec.json.encode(msgspec.structs.replace(row, node=str(number))) + b"\n")
     (FOLDER / f"{name}.jsonl.gz").write_bytes(gzip.compress(b"".join(lines), mtime=0))
 

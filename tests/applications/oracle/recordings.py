@@ -1,6 +1,6 @@
 """Builds small recordings of trials, from rows as a database has them.
 
-shop = app([new("payments", amount=5)])             # What PAY does in each sample.
+shop = app([new("payments", amount=5)])             # What PAY does in each reference run.
 shop.fault([new("payments", amount=5)] * 2).verdict()      # "doubled: payments"
 """
 
@@ -15,12 +15,18 @@ from chaosctl.applications.oracle.judge import Judgement, judge_trials
 from chaosctl.applications.records.trials import (
     Answer,
     Change,
+    FirstAttempt,
+    HoldResult,
+    Injection,
     KnownEffect,
     KnownRequest,
     KnownService,
-    Sample,
+    Observation,
+    ReferenceRun,
+    ScenarioResult,
     Trial,
     UsualMessage,
+    Waiting,
     WarmUp,
 )
 from chaosctl.applications.reference.rows import CALL_LABEL, Flattener
@@ -94,8 +100,26 @@ COMMIT = message(label="CALL pay", writes=["pay()"], commits=True)
 
 # Runs.
 
+PHASES = {
+    "hold": HoldResult,
+    "injection": Injection,
+    "observation": Observation,
+    "first_attempt": FirstAttempt,
+    "waiting": Waiting,
+    "scenario": ScenarioResult,
+}
+
+
+def trial_with(**fields) -> Trial:
+    """Return a trial, with each field in the first phase that has one of that name."""
+    for name, phase in PHASES.items():
+        own = {field: fields.pop(field) for field in phase.__struct_fields__ if field in fields}
+        fields.setdefault(name, phase(**own))
+    return Trial(**fields)
+
+
 Changes = list[Change] | Callable[[int], list[Change]]
-"""Those of every sample, or a function of the sample's number."""
+"""Those of every reference run, or a function of the reference run's number."""
 
 
 @dataclass(frozen=True)
@@ -103,15 +127,15 @@ class Run:
     """The records of one instance. Each method returns a copy with more of them."""
 
     warm_up: WarmUp
-    samples: tuple[Sample, ...] = ()
+    reference_runs: tuple[ReferenceRun, ...] = ()
     restarts: dict[str, list[Change]] = field(default_factory=dict)
     trials: tuple[Trial, ...] = ()
     ignore: Sequence[str] = ()
     other_events: tuple[tuple[str, dict], ...] = ()
 
-    def sampled(self, requests, changes: Changes, *answers, race=None, first=()) -> "Run":
-        samples = [
-            Sample(
+    def with_reference_runs(self, requests, changes: Changes, *answers, race=None, first=()) -> "Run":
+        reference_runs = [
+            ReferenceRun(
                 requests=requests,
                 race=race,
                 answers=list(answers or [OK] * len(requests)),
@@ -120,10 +144,10 @@ class Run:
             )
             for number in range(3)
         ]
-        return replace(self, samples=(*self.samples, *samples))
+        return replace(self, reference_runs=(*self.reference_runs, *reference_runs))
 
     def twice(self, changes: Changes, *answers, race="twice") -> "Run":
-        return self.sampled([PAY, PAY], changes, *answers, race=race)
+        return self.with_reference_runs([PAY, PAY], changes, *answers, race=race)
 
     def restarted(self, service, changes) -> "Run":
         return replace(self, restarts=self.restarts | {service: changes})
@@ -132,7 +156,7 @@ class Run:
         return replace(self, ignore=patterns)
 
     def fault(self, changes, *answers, fault=RESET, name="", requests=(PAY,), **fields) -> "Run":
-        trial = Trial(
+        trial = trial_with(
             name=name or f"trial {len(self.trials) + 1}",
             fault={"request": requests[0]} | fault,
             requests=list(requests),
@@ -151,8 +175,8 @@ class Run:
         """Return the records as they are read back from JSON."""
         events = [
             ("warmed_up", {"warm_up": self.warm_up}),
-            *(("sampled", {"sample": sample}) for sample in self.samples),
-            *(("restart_sampled", {"service": name, "changes": rows}) for name, rows in self.restarts.items()),
+            *(("reference_run_ended", {"reference_run": reference_run}) for reference_run in self.reference_runs),
+            *(("restart_observed", {"service": name, "changes": rows}) for name, rows in self.restarts.items()),
             *(("trial_ended", {"trial": trial}) for trial in self.trials),
             *self.other_events,
         ]
@@ -176,9 +200,9 @@ class Run:
 
 
 def app(changes: Changes, answer=OK, request: dict | None = None, others=(), **warm_up) -> Run:
-    """Return a run with three samples of PAY. `request` has fields of `KnownRequest`, and `warm_up` of `WarmUp`."""
+    """Return a run with three reference runs of PAY. `request` has fields of `KnownRequest`, and `warm_up` of `WarmUp`."""
     requests = [KnownRequest(name=PAY, **{"messages": [COMMIT]} | (request or {})), *others]
-    return Run(WarmUp(services=SERVICES, requests=requests, **warm_up)).sampled([PAY], changes, answer)
+    return Run(WarmUp(services=SERVICES, requests=requests, **warm_up)).with_reference_runs([PAY], changes, answer)
 
 
 EFFECTS = {"order": KnownEffect(may_repeat=True), "charge": KnownEffect()}

@@ -58,7 +58,7 @@ def findings_of(exploration):
 
 
 def test_pass_says_how_many_trials_have_happened():
-    result = explore(RIGHT.fault([], ERROR).fault([], missed="it did not come"))
+    result = explore(RIGHT.fault([], ERROR).fault([], not_injected_reason="it did not come"))
     assert (result.verdict, result.exit_code, result.planned, result.tried) == ("pass", 0, 3, 2)
     assert result.why == "All 2 trials ended as without a fault, or were undone."
     assert result.endings == {"done": 1, "undone": 1, "neither": 0}
@@ -75,7 +75,13 @@ FINDINGS = {
     "confirmed": (NO_FEED, NO_FEED, {}, "fail", ["fail missing: feed x1"]),
     "not repeated": (NO_FEED, None, {}, "unknown", ["unknown missing: feed x1"]),
     "right when repeated": (NO_FEED, RIGHT, {}, "unknown", ["unknown missing: feed x1"]),
-    "missed when repeated": (NO_FEED, SHOP.fault([], missed="no"), {}, "unknown", ["unknown missing: feed x1"]),
+    "missed when repeated": (
+        NO_FEED,
+        SHOP.fault([], not_injected_reason="no"),
+        {},
+        "unknown",
+        ["unknown missing: feed x1"],
+    ),
     "wrong in one of two repetitions": (
         NO_FEED,
         NO_FEED.fault([ORDER, FEED], name="trial 1"),
@@ -181,11 +187,11 @@ def test_question_is_unknown_until_its_line_answers_it_and_that_hides_nothing_el
 
 
 def test_accepted_symptom_hides_no_other_of_its_trial():
-    run = SHOP.fault([ORDER], scenario_output=["assert 1 == 2"])
+    run = SHOP.fault([ORDER], failure_output=["assert 1 == 2"])
     assert explore(run, again=run, expect=FEED_IS_KNOWN).why == "The scenario fails: assert 1 == 2"
 
 
-def test_each_instance_is_judged_by_its_own_samples():
+def test_each_instance_is_judged_by_its_own_reference_runs():
     other = app([new("orders", total=7), FEED]).fault([new("orders", total=7), FEED], name="other")
     assert explore(RIGHT, other).verdict == "pass"
     assert explore(RIGHT, other.fault([ORDER, FEED])).verdict == "unknown"
@@ -238,7 +244,7 @@ def test_with_a_shared_file_only_a_repetition_proves_a_bug():
 
 
 def test_each_planned_trial_is_accounted_for():
-    result = explore(NO_FEED.fault([], missed="it did not come"), left="ab", why_stopped="--time was over")
+    result = explore(NO_FEED.fault([], not_injected_reason="it did not come"), left="ab", why_stopped="--time was over")
     text = " ".join(summary(result))
     assert "ran 1 of 4 trials" in text
     assert "2 trials did not run, because --time was over. 1 trial did not happen: it did not come." in text
@@ -246,27 +252,27 @@ def test_each_planned_trial_is_accounted_for():
 
 # Gaps.
 
-MISSED = RIGHT.fault([], missed="it did not come")
+MISSED = RIGHT.fault([], not_injected_reason="it did not come")
 
 
 def with_cancel(*messages, changes=(), unread=(), first=(), **warm_up):
     """Return a run in which the trials of both requests are right."""
     cancel = KnownRequest(name=CANCEL, messages=list(messages), unread_stores=dict(unread), first_tables=list(first))
     run = app([ORDER], others=[cancel], **warm_up)
-    return run.sampled([CANCEL], list(changes)).fault([ORDER]).fault(list(changes), requests=[CANCEL])
+    return run.with_reference_runs([CANCEL], list(changes)).fault([ORDER]).fault(list(changes), requests=[CANCEL])
 
 
 def write(table):
     return message(label=f"UPDATE {table}", writes=[table], commits=True)
 
 
-SQLITE = with_cancel(write("feed"), changes=[FEED], unread={"app.db": "is a SQLite file"})
+SQLITE = with_cancel(write("feed"), changes=[FEED], read_error={"app.db": "is a SQLite file"})
 
 GAPS = {
     "no time was left": (RIGHT, {"left": "ab", "why_stopped": "time was up"}, "2 trials did not run, because time"),
     "an empty plan": (SHOP, {}, "No trial was planned"),
-    "all trials were missed": (SHOP.fault([], missed="no"), {}, "No trial was run."),
-    "unread changes": (SHOP.fault([], ERROR, unread="db is down."), {}, "could not be read: db is down."),
+    "all trials were missed": (SHOP.fault([], not_injected_reason="no"), {}, "No trial was run."),
+    "unread changes": (SHOP.fault([], ERROR, read_error="db is down."), {}, "could not be read: db is down."),
     "nothing to compare": (app([]).fault([]), {}, "No request changes a table"),
     "all is ignored": (RIGHT, {"expect": {"ignore": ["*"]}}, "No request changes a table"),
     "a server that cannot be read": (SQLITE, {}, "POST /cancel uses app.db, which is a SQLite file."),
@@ -325,10 +331,12 @@ def test_effect_that_is_lost_or_doubled_without_a_fault_prevents_a_pass(charges,
 
 def test_commit_needs_one_trial_that_has_happened():
     assert explore(MISSED, covers="the commit").verdict == "pass"
-    assert explore(SHOP.race([], missed="it waited", is_serialized=True), covers="the race").gaps == [
+    assert explore(SHOP.race([], not_injected_reason="it waited", is_serialized=True), covers="the race").gaps == [
         "No trial was run."
     ]
-    gaps = explore(SHOP.fault([], missed="it did not come").fault([], missed="no"), covers="the commit").gaps
+    gaps = explore(
+        SHOP.fault([], not_injected_reason="it did not come").fault([], missed="no"), covers="the commit"
+    ).gaps
     assert gaps[1:] == ["A trial did not happen: trial 1. The reason: it did not come."]
 
 
@@ -380,21 +388,30 @@ PAIR = (
         request={"neighbours": {CANCEL: "", "GET /x": "it needs the answer"}},
         others=[KnownRequest(name=CANCEL, messages=[COMMIT])],
     )
-    .sampled([CANCEL], [FEED])
+    .with_reference_runs([CANCEL], [FEED])
     .twice([ORDER] * 2)
-    .sampled([PAY, CANCEL], [ORDER, FEED], race="together")
+    .with_reference_runs([PAY, CANCEL], [ORDER, FEED], race="together")
     .fault([ORDER])
 )
 
 
 def test_table_counts_the_faults_and_races_that_have_happened():
-    run = PAIR.race([ORDER] * 2).race([ORDER, FEED], race="together").race([], missed="no").fault([], missed="no")
+    run = (
+        PAIR.race([ORDER] * 2)
+        .race([ORDER, FEED], race="together")
+        .race([], not_injected_reason="no")
+        .fault([], missed="no")
+    )
     rows = explore(run, left="a").requests
     assert [(row.name, row.faults, row.races, row.left) for row in rows] == [(PAY, 1, 2, 1), (CANCEL, 0, 1, 0)]
 
 
 def test_pass_names_each_pair_that_was_not_raced():
-    run = PAIR.race([], missed="it waited").race([], race="together", missed="no").race([ORDER, FEED], race="together")
+    run = (
+        PAIR.race([], not_injected_reason="it waited")
+        .race([], race="together", missed="no")
+        .race([ORDER, FEED], race="together")
+    )
     result = explore(run)
     assert result.verdict == "pass"
     assert [line for line in result.not_tested if "raced" in line] == [
@@ -419,8 +436,8 @@ def test_all_that_was_not_compared_is_said():
     request = {"messages": [COMMIT, publish, message(label="LPUSH queue", writes=["queue"])]}
     run = app(rows, request=request, others=others, idle_changes=[beat], too_large=["big"], polled=["queue"])
     run = (
-        run.sampled([CANCEL], [])
-        .sampled(["buy"], [])
+        run.with_reference_runs([CANCEL], [])
+        .with_reference_runs(["buy"], [])
         .fault([*rows(2), beat])
         .fault([], requests=[CANCEL])
         .fault([], requests=["buy"])

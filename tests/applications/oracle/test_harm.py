@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.applications.records.trials import Answer
+from chaosctl.applications.records.trials import Answer, FirstAttempt
 from tests.applications.oracle.recordings import (
     CONFLICT,
     CRASH,
@@ -54,11 +54,20 @@ HARMS = {
     "between, by an amount": (TILL.fault([PAYMENT, stock(4)], ERROR, OK), NOT_ATOMIC),
     "between, in a race": (TILL.race([PAYMENT, stock(4)], ERROR, OK), NOT_ATOMIC),
     "as many rows, but the success lacks one": (PAGES.fault([SAVED] * 3, ERROR, OK), WRONG),
-    "a first step is left": (ONLY_ONCE.fault([AUDIT, *ALL], ERROR, OK, changes_before_retry=[AUDIT]), NOT_ATOMIC),
-    "it has an amount": (ONLY_ONCE.fault([PAYMENT, *ALL], ERROR, OK, changes_before_retry=[PAYMENT]), DOUBLED),
+    "a first step is left": (
+        ONLY_ONCE.fault([AUDIT, *ALL], ERROR, OK, first_attempt=FirstAttempt(changes=[AUDIT])),
+        NOT_ATOMIC,
+    ),
+    "it has an amount": (
+        ONLY_ONCE.fault([PAYMENT, *ALL], ERROR, OK, first_attempt=FirstAttempt(changes=[PAYMENT])),
+        DOUBLED,
+    ),
     "the loser of a race leaves it": (ONLY_ONCE.race([AUDIT, *ALL], CONFLICT, OK), NOT_ATOMIC),
     "beyond twice": (TILL.fault([PAYMENT, stock(6)], ERROR, OK), DOUBLED),
-    "the retry itself is incomplete": (SHOP.fault([*ALL, ORDER, AUDIT], ERROR, OK, changes_before_retry=ALL), LOST),
+    "the retry itself is incomplete": (
+        SHOP.fault([*ALL, ORDER, AUDIT], ERROR, OK, first_attempt=FirstAttempt(changes=ALL)),
+        LOST,
+    ),
 }
 
 
@@ -134,7 +143,7 @@ WITH_WORKER = writing("accounts", "jobs", is_async=True)
 def closing(before_retry, fault=RESET, request=None, **warm_up):
     run = app([CLOSED, TOKEN], request=request, **warm_up)
     for _ in range(2):
-        run = run.fault([CLOSED, TOKEN], ERROR, OK, fault=fault, changes_before_retry=before_retry)
+        run = run.fault([CLOSED, TOKEN], ERROR, OK, fault=fault, first_attempt=FirstAttempt(changes=before_retry))
     return run
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, Sample
+from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, ReferenceRun
 from chaosctl.applications.reference.rows import Redactor
 from tests.applications.oracle.recordings import (
     CANCEL,
@@ -73,12 +73,18 @@ VALUES = {
     "another state": (SHOP.fault([PAYMENT, changed("orders", state=("open", "paying"))]), "lost: orders"),
     "the same growth": (LOG.fault([changed("notes", text=("x", "x by me"))]), "pass"),
     "more growth": (LOG.fault([changed("notes", text=("x", "x by me by me"))]), "lost: notes"),
-    "any value where samples differ": (RANDOM.fault([new("tokens", id=77, value="z", scope="read")]), "pass"),
-    "no value where samples differ": (RANDOM.fault([new("tokens", id=77, value=None, scope="read")]), "lost: tokens"),
+    "any value where reference runs differ": (RANDOM.fault([new("tokens", id=77, value="z", scope="read")]), "pass"),
+    "no value where reference runs differ": (
+        RANDOM.fault([new("tokens", id=77, value=None, scope="read")]),
+        "lost: tokens",
+    ),
     "a column beside random ones": (RANDOM.fault([new("tokens", id=77, value="z", scope="all")]), "lost: tokens"),
-    "a column that only some samples change": (SOMETIMES.fault([changed("users", logins=(5, 6), hint="a")]), "pass"),
+    "a column that only some reference runs change": (
+        SOMETIMES.fault([changed("users", logins=(5, 6), hint="a")]),
+        "pass",
+    ),
     "a column beside that one": (SOMETIMES.fault([changed("users", logins=(5, 7))]), "doubled: users"),
-    "a column that no sample changes": (
+    "a column that no reference run changes": (
         SHOP.fault([PAYMENT, changed("orders", state=("open", "paid"), total=(5, 9))]),
         "doubled: orders",
     ),
@@ -181,7 +187,7 @@ RELATIONS = {
     "a time takes its step": (AUCTION.fault(until(9000, 9060)), "pass"),
     "a time takes two steps": (AUCTION.fault(until(9000, 9120)), "doubled: members"),
     "a sliding expiry": (SLIDING.fault([PAID, *until(DAY_S - 99, DAY_S)]), "pass"),
-    "a time that no sample moves": (SLIDING.fault([PAID, *until(DAY_S, 2 * DAY_S)]), "doubled: members"),
+    "a time that no reference run moves": (SLIDING.fault([PAID, *until(DAY_S, 2 * DAY_S)]), "doubled: members"),
     "a month of another length": (MONTHLY.fault(month(6, 1)), "pass"),
     "two months": (MONTHLY.fault(month(6, 2)), "doubled: members"),
     "two numbers": (NUMBERED.race(invoices(7, 8)), "pass"),
@@ -224,7 +230,7 @@ FAULTS = {
     "GraphQL's errors with a part": (GRAPHQL.fault([PAID], ERRORS), "half done: payments"),
     "GraphQL's data with nothing": (GRAPHQL.fault([], DATA), "lost: orders, payments"),
     "a shape that varies tells no error": (
-        app([PAID], DATA).sampled([PAY], [PAID], OK).fault([], ERRORS),
+        app([PAID], DATA).with_reference_runs([PAY], [PAID], OK).fault([], ERRORS),
         "lost: orders",
     ),
     "the usual 401 with nothing": (LOGIN.fault([], UNAUTHORIZED), "lost: users"),
@@ -240,8 +246,8 @@ FAULTS = {
     "an unusual 401 with nothing": (SHOP.fault([], UNAUTHORIZED), "pass"),
     "work that may still come": (SHOP.fault([PAID], pending="1 in jobs"), "lost?: payments"),
     "doubled work does not heal": (SHOP.fault([PAYMENT, PAYMENT, PAID], pending="1 in jobs"), "doubled: payments"),
-    "changes that could not be read": (SHOP.fault([], unread="db is down"), "lost?: orders, payments"),
-    "a fault that did not happen": (SHOP.fault([], missed="no such message"), "pass"),
+    "changes that could not be read": (SHOP.fault([], read_error="db is down"), "lost?: orders, payments"),
+    "a fault that did not happen": (SHOP.fault([], not_injected_reason="no such message"), "pass"),
     "a burst sends many requests": (SHOP.fault([PAYMENT] * 5, fault=RESET | {"burst": 5}), "pass"),
     "a crash of several services": (SHOP.fault([PAID], fault=CRASH | {"target": ["api", "db"]}), "lost: payments"),
 }
@@ -265,9 +271,9 @@ def pay_and_cancel(after_both, second_answer):
     """Return a shop that refuses to pay a cancelled order."""
     return (
         app([PAYMENT, PAID], others=[KnownRequest(name=CANCEL)])
-        .sampled([CANCEL], [CANCELLED])
-        .sampled([PAY, CANCEL], after_both, OK, second_answer, race="together", first=[PAYMENT, PAID])
-        .sampled([CANCEL, PAY], [CANCELLED], OK, CONFLICT, race="together", first=[CANCELLED])
+        .with_reference_runs([CANCEL], [CANCELLED])
+        .with_reference_runs([PAY, CANCEL], after_both, OK, second_answer, race="together", first=[PAYMENT, PAID])
+        .with_reference_runs([CANCEL, PAY], [CANCELLED], OK, CONFLICT, race="together", first=[CANCELLED])
     )
 
 
@@ -356,15 +362,18 @@ def shared(step):
 
 SHARING = (
     app([shared(1)], others=[KnownRequest(name=CANCEL)])
-    .sampled([CANCEL], [CANCELLED])
-    .sampled([PAY, CANCEL], [shared(1), CANCELLED], race="together")
-    .sampled([CANCEL, PAY], [shared(1), CANCELLED], race="together")
+    .with_reference_runs([CANCEL], [CANCELLED])
+    .with_reference_runs([PAY, CANCEL], [shared(1), CANCELLED], race="together")
+    .with_reference_runs([CANCEL, PAY], [shared(1), CANCELLED], race="together")
 )
 
 OTHERS = {
     "a late row of an earlier request": (SHOP.fault([PAYMENT, OTHERS_PAYMENT, PAID]), "pass"),
     "that row does not replace ours": (SHOP.fault([OTHERS_PAYMENT, PAID]), "lost: payments"),
-    "such a row in one sample": (app(lambda n: [PAYMENT, *[OTHERS_PAYMENT] * (n == 0)]).fault([PAYMENT]), "pass"),
+    "such a row in one reference run": (
+        app(lambda n: [PAYMENT, *[OTHERS_PAYMENT] * (n == 0)]).fault([PAYMENT]),
+        "pass",
+    ),
     "it does not blind the judge": (
         app(lambda n: [PAYMENT, *[OTHERS_PAYMENT] * (n == 0)]).fault([PAYMENT] * 2),
         "doubled: payments",
@@ -493,7 +502,7 @@ OUTSIDE = {
     "a lock is left after the work": (SHOP.fault([PAYMENT, PAID, LOCK], ERROR, CONFLICT), "extra?: lock:{id}"),
     "a second call": (app([call(amount=5)]).fault([call(amount=5)] * 2), "doubled: bank"),
     "a call with another body": (app([call(amount=5)]).fault([call(amount=0)]), "lost: bank"),
-    "a call that no sample makes": (app([PAID]).fault([PAID, call(amount=5)]), "extra?: bank"),
+    "a call that no reference run makes": (app([PAID]).fault([PAID, call(amount=5)]), "extra?: bank"),
     "the same idempotency key": (CHARGE.fault([call(amount=5, idempotency_key=7)] * 2), "remark"),
     "a new idempotency key": (CHARGE.fault([call(amount=5, idempotency_key=n) for n in (7, 8)]), "doubled: bank"),
     "the same key with another body": (
@@ -629,9 +638,12 @@ OTHER_SYMPTOMS = {
     "no recovery after a burst": (SHOP.fault([], fault=RESET | {"burst": 5}, outage=outage(is_proven=True)), "stuck"),
     "perhaps no recovery": (SHOP.fault([PAYMENT, PAID], outage=outage(is_proven=False)), "stuck?"),
     "a doubt hides no proof": (SHOP.fault([PAID], outage=outage(is_proven=False)), "lost: payments"),
-    "stuck before the fault": (SHOP.fault([], missed="it got 500", outage=outage(is_proven=True)), "stuck?"),
-    "only the scenario fails": (SHOP.fault([PAYMENT, PAID], scenario_output=[]), "scenario fails"),
-    "rows tell more than the scenario": (SHOP.fault([PAID], scenario_output=["failed"]), "lost: payments"),
+    "stuck before the fault": (
+        SHOP.fault([], not_injected_reason="it got 500", outage=outage(is_proven=True)),
+        "stuck?",
+    ),
+    "only the scenario fails": (SHOP.fault([PAYMENT, PAID], failure_output=[]), "scenario fails"),
+    "rows tell more than the scenario": (SHOP.fault([PAID], failure_output=["failed"]), "lost: payments"),
 }
 
 CASES = VALUES | COUNTS | RELATIONS | FAULTS | RACES | OTHERS | OUTSIDE | EXCUSES | OTHER_SYMPTOMS
@@ -651,7 +663,9 @@ def test_other_names_of_tables_and_columns_change_no_verdict():
 def renamed(run, names):
     """Return a run in which each table of a database, and each of its columns, has one of these names."""
     run = deepcopy(run)
-    lists = [each.changes for each in (*run.samples, *run.trials)] + [each.first_changes for each in run.samples]
+    lists = [each.changes for each in (*run.reference_runs, *run.trials)] + [
+        each.first_changes for each in run.reference_runs
+    ]
     changes = [change for each in (*lists, *run.restarts.values(), run.warm_up.idle_changes) for change in each]
     rows = {id(change): change for change in changes if change.store == "table"}.values()
     old = sorted({name for row in rows for name in (row.table, *row.cells)}, reverse=True)
@@ -673,7 +687,7 @@ def renamed(run, names):
 TITLES = {
     "twice the difference": "answered with 200: stock.count fell by 4. Without a fault, it falls by 2.",
     "another state": 'orders.state is "paying". Without a fault, it is "paid".',
-    "no value where samples differ": "tokens.value is NULL.",
+    "no value where reference runs differ": "tokens.value is NULL.",
     "success with more": "payments gained 2 rows. Without a fault, it gains 1 row.",
     "a row that is not deleted": "carts lost no row. Without a fault, it loses 1 row.",
     "a retry does it three times": "sent again after an error: payments gained 3 rows. Sent twice without a fault",
@@ -708,7 +722,7 @@ def test_title_says_what_differs(case):
     ],
 )
 def test_headline_of_a_failed_scenario_is_its_assertion(output, headline):
-    symptom = SHOP.fault([PAYMENT, PAID], scenario_output=output).judgement().symptom
+    symptom = SHOP.fault([PAYMENT, PAID], failure_output=output).judgement().symptom
     assert symptom.title == f"The scenario fails: {headline}"
 
 
@@ -744,20 +758,20 @@ def test_runner_waits_for_a_job_that_a_program_may_still_pick_up(run, tables):
     assert judge.unfinished_jobs(trial, next(iter(symptoms), None)) == tables
 
 
-def test_later_samples_can_show_that_a_value_varies():
+def test_later_reference_runs_can_show_that_a_value_varies():
     judge, [(trial, [symptom], *_)] = judge_trials(app([new("t", day=1)]).fault([new("t", day=2)]).recording(), ())
-    judge.samples += app([new("t", day=2)]).samples
+    judge.runs += app([new("t", day=2)]).reference_runs
     assert symptom
     assert not judge.judge(trial).symptom
 
 
 def test_damage_that_outlasts_a_restart_does_not_become_normal():
     shop, wrong = app([new("orders", points=10)]), [new("orders", points=0)]
-    series = [Sample(requests=[PAY], answers=[OK], changes=wrong, begins_series=n == 0) for n in range(3)]
-    shop = replace(shop, samples=(*shop.samples, *series))
-    assert shop.fault(wrong, sample_count=3).verdict() == "lost: orders"
-    assert shop.fault([], ERROR, sample_count=3, later_sample=series[1]).verdict() == "stays wrong: orders"
-    assert shop.fault(wrong, sample_count=6).verdict() == "pass", "a later trial is not to blame"
+    series = [ReferenceRun(requests=[PAY], answers=[OK], changes=wrong, begins_series=n == 0) for n in range(3)]
+    shop = replace(shop, reference_runs=(*shop.reference_runs, *series))
+    assert shop.fault(wrong, reference_run_count=3).verdict() == "lost: orders"
+    assert shop.fault([], ERROR, reference_run_count=3, later_run=series[1]).verdict() == "stays wrong: orders"
+    assert shop.fault(wrong, reference_run_count=6).verdict() == "pass", "a later trial is not to blame"
 
 
 def test_missing_work_of_a_worker_names_the_deadline():
@@ -767,8 +781,10 @@ def test_missing_work_of_a_worker_names_the_deadline():
 # Damaged records.
 
 DAMAGED = {
-    "a sample without an answer": replace(SHOP, samples=(Sample(requests=[PAY], answers=[]),)).fault([]),
-    "a sample of two with one answer": SHOP.twice([], OK).race([]),
+    "a reference run without an answer": replace(
+        SHOP, reference_runs=(ReferenceRun(requests=[PAY], answers=[]),)
+    ).fault([]),
+    "a reference run of two with one answer": SHOP.twice([], OK).race([]),
     "a race of one request": SHOP.race([], requests=[PAY]),
     "a race with three answers": REPEATABLE.race([], OK, OK, OK),
     "a trigger that is no table": SHOP.fault([], fault={"when": 3}, hung_s=1),
@@ -783,8 +799,8 @@ def test_record_that_contradicts_itself_is_refused(run):
 
 ODD = {
     "a hang without a trigger": SHOP.fault([], fault={}, hung_s=1),
-    "a race without its samples": SHOP.race([PAYMENT] * 9),
-    "a request without samples": SHOP.fault([NOTE], requests=["POST /other"]),
+    "a race without its reference runs": SHOP.race([PAYMENT] * 9),
+    "a request without reference runs": SHOP.fault([NOTE], requests=["POST /other"]),
     "braces in names": app([new("{0}", **{"{a": "}"})]).fault([new("{0}", **{"{a": "{"})]),
 }
 
@@ -794,13 +810,13 @@ def test_odd_record_neither_raises_nor_passes(run):
     assert run.judgement().symptom
 
 
-def test_a_bug_that_shows_by_chance_in_a_sample_of_two_requests_blinds_no_other_trial():
+def test_a_bug_that_shows_by_chance_in_a_reference_run_of_two_requests_blinds_no_other_trial():
     noisy = app([mail(to="a")]).twice(lambda number: [mail(to="a")] * (3 if number == 0 else 2))
     assert noisy.fault([mail(to="a")] * 2, fault=DELAY).verdict() == "doubled: smtp"
     assert noisy.fault([mail(to="a")] * 3, ERROR, OK, fault=DELAY).verdict() == "doubled: smtp"
 
 
-def test_a_random_key_without_a_digit_is_compared_like_those_of_the_samples():
+def test_a_random_key_without_a_digit_is_compared_like_those_of_the_reference_runs():
     run = app(lambda number: [new("objects", acl={f"k{number}Zx9Q": {"read": True}})])
     assert run.fault([new("objects", acl={"kPZxwQ": {"read": True}})]).verdict() == "pass"
     assert run.fault([new("objects", acl={"kPZxwQ": {"read": False}})]).verdict() == "lost: objects"

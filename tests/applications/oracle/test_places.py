@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from chaosctl.analysis.history.request_flow import trial_flow
-from chaosctl.applications.records.trials import Answer, StackFrame, StackTrace, Trial
+from chaosctl.applications.records.trials import Answer, StackFrame, Stacks, StackTrace, Trial
 from chaosctl.applications.reports.ci import annotations
 from chaosctl.reports.sequence.request import diagram_of_request
 from tests.analysis.metrics.run_builder import RunBuilder
@@ -101,14 +101,16 @@ def test_other_trials_of_a_finding_add_their_lines_without_the_callers_that_are_
     run = SHOP
     for line, rows in [(1, ROWS[:1]), (2, ROWS[:1]), (3, ROWS)]:
         frames = StackFrame("/app.py", line), StackFrame("/app.py", 9)
-        run = run.fault(rows, ERROR, stacks=[StackTrace("api", "Error", frames)])
+        run = run.fault(rows, ERROR, stacks=Stacks(first_attempt=[StackTrace("api", "Error", frames)]))
     (finding,) = explore(run).findings
     assert [[frame.line for frame in trace.frames] for trace in finding.stacks] == [[1, 9], [2]]
 
 
 def race_with_reset(frame, service="api", **changes):
     fault = {"kind": "reset", "request": PAY, "when": DELAY["when"]} | changes
-    reset = Trial(name="reset", fault=fault, requests=[PAY], stacks=[StackTrace(service, "Error", (frame,))])
+    reset = Trial(
+        name="reset", fault=fault, requests=[PAY], stacks=Stacks(first_attempt=[StackTrace(service, "Error", (frame,))])
+    )
     return explore(replace(SHOP.race(ROWS * 2), other_events=[("reset_tried", {"trial": reset})]))
 
 

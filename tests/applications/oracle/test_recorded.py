@@ -1,6 +1,6 @@
 """Recordings of real programs get their right verdicts. Each lists the trials that must fail; all others must pass.
 
-Each file in recorded/ has the samples and trials of one search. keep.py adds one.
+Each file in recorded/ has the reference runs and trials of one search. keep.py adds one.
 """
 
 from dataclasses import replace

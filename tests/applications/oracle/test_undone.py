@@ -19,7 +19,9 @@ def at(stage, row, **passed):
 
 
 def staged(run):
-    return replace_fields(run, samples=tuple(replace(each, has_stages=not each.race) for each in run.samples))
+    return replace_fields(
+        run, reference_runs=tuple(replace(each, has_stages=not each.race) for each in run.reference_runs)
+    )
 
 
 def saga(rows, *answer, **fields):
@@ -151,7 +153,7 @@ def test_a_version_that_the_abort_has_raised_is_no_failure():
 
 def with_declined(usual, declined, answers, **fields):
     run = app(usual, answers[0], others=[KnownRequest(name=f"{PAY} #2")], **fields)
-    return staged(run.sampled([f"{PAY} #2"], declined, answers[1]))
+    return staged(run.with_reference_runs([f"{PAY} #2"], declined, answers[1]))
 
 
 def test_giving_up_after_202_is_a_question_unless_the_scenario_does_so_too():
@@ -208,7 +210,9 @@ def test_an_answer_allows_exactly_one_ending_and_a_bug_is_a_finding_of_its_own()
 def test_a_cancel_that_overtakes_the_worker_leaves_neither_charge_nor_refund(work, undo):
     first, cancelled = [trip("booked", "started", receipt="r"), work, step("pay")], trip("cancelled")
     serial = [trip("cancelled", "booked", receipt="r"), work, step("pay"), undo]
-    run = staged(app(first, request={"is_async": True}).sampled([PAY, CANCEL], serial, race="together", first=first))
+    run = staged(
+        app(first, request={"is_async": True}).with_reference_runs([PAY, CANCEL], serial, race="together", first=first)
+    )
     assert run.race([cancelled], race="together").verdict() == "remark"
     for rows in ([cancelled, work], [cancelled, undo], [cancelled, *serial[1:]], [BOOKED], [STARTED]):
         assert run.race(rows, race="together").judgement().ending in ("neither", "unclear")

@@ -91,8 +91,8 @@ TOKENS = ["kQzWxRtPlm", "vBnHgFdSay", "jUyTrEwQop"]
 
 def stored(changes, *learned):
     redactor = Redactor()
-    for samples in learned:
-        redactor.learn(samples)
+    for reference_runs in learned:
+        redactor.learn(reference_runs)
     return msgspec.json.encode(redactor.redact(changes)).decode()
 
 
@@ -115,7 +115,7 @@ def test_no_token_survives(make):
 
 
 @pytest.mark.parametrize(
-    ("samples", "text", "is_kept"),
+    ("reference runs", "text", "is_kept"),
     [
         (["paid"] * 3, "paid", True),
         (["paid"] * 3, "failed", True),
@@ -126,8 +126,8 @@ def test_no_token_survives(make):
         (["correct horse battery staple"] * 3, "horse", False),
     ],
 )
-def test_only_a_short_word_stays_and_only_where_all_samples_have_one_such_word(samples, text, is_kept):
-    assert (text in stored([new("t", a=text)], [[new("t", a=each)] for each in samples])) == is_kept
+def test_only_a_short_word_stays_and_only_where_all_reference_runs_have_one_such_word(reference_runs, text, is_kept):
+    assert (text in stored([new("t", a=text)], [[new("t", a=each)] for each in reference_runs])) == is_kept
 
 
 @pytest.mark.parametrize("order", [1, -1])

@@ -86,5 +86,5 @@ def test_month_from_a_last_day_is_a_month():
     assert verdict(lambda _: ("2030-12-31", "2031-01-31"), ("2031-01-31", "2031-02-28")) == "pass"
 
 
-def test_random_name_may_have_more_words_than_in_the_samples():
+def test_random_name_may_have_more_words_than_in_the_reference_runs():
     assert verdict(lambda number: ("Ann Lee", f"Bo{number} Ng{number}"), ("Ann Lee", "Dr. Al Chan")) == "pass"

@@ -29,7 +29,7 @@ class FakeInstance:
     def __init__(self, cluster, listener):
         self.cluster, self.listener, self.folder = cluster, listener, f"runs/{len(cluster.instances)}"
         self.steps = deque([Waiting("starting"), Up(0), Up(0, WarmUp())])
-        self.has_thread = self.has_ended = self.had_company = False
+        self.has_thread = self.has_ended = self.ran_concurrently = False
         self.trials = []
 
     def send(self, order):
@@ -111,7 +111,7 @@ class FakeCluster:
         running = [each for each in self.instances if not each.has_ended][: self.threads]
         for instance in running:
             instance.has_thread = True
-            instance.had_company |= len(running) > 1
+            instance.ran_concurrently |= len(running) > 1
             if self.chance.random() < 0.7:
                 instance.step()
 
@@ -149,7 +149,7 @@ def test_a_search_ends_and_counts_each_trial_once(workers, limit):
         trials, repeated = counted(cluster, disk), counted(cluster, disk, repeats=True)
         assert len(dict(trials)) == len(trials) <= (limit or len(PLAN)), seed
         alone = repeated + trials if cluster.why_not_twice else repeated
-        assert not any(instance.had_company for name, instance in alone if name == cluster.sharing_trial), seed
+        assert not any(instance.ran_concurrently for name, instance in alone if name == cluster.sharing_trial), seed
         if not cluster.failure_rate:
             assert len(trials) == (limit or len(PLAN)), seed
             assert dict(repeated).keys() == BUGS & dict(trials).keys(), seed

@@ -6,7 +6,7 @@ from queue import SimpleQueue
 import pytest
 
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.applications.execution.warm_up import Lessons
+from chaosctl.applications.execution.warm_up import WarmUpCache
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.search.instance import Finish, Learn, Up
 from chaosctl.applications.search.instances import Ended, LocalInstance, job_for
@@ -24,18 +24,18 @@ def warm_up(known, poll):
     instance.send(Finish())
     while not isinstance(report := reports.get(), Ended):
         if isinstance(report, Up):
-            lessons = report.lessons
+            cache = report.cache
     assert not report.failure
-    return judge_trials(read_run(Path(report.folder)).recording, [])[0], lessons
+    return judge_trials(read_run(Path(report.folder)).recording, [])[0], cache
 
 
-def test_lessons_replace_no_sample_and_count_only_where_the_idle_application_does_the_same():
-    first, lessons = warm_up(Lessons(), "/rates")
-    lessons.idle.polled.append("only-in-the-lessons")
+def test_lessons_replace_no_reference_run_and_count_only_where_the_idle_application_does_the_same():
+    first, cache = warm_up(WarmUpCache(), "/rates")
+    cache.idle.polled.append("only-in-the-lessons")
 
     for poll, polled in {"/rates": ["only-in-the-lessons"], "/news": []}.items():
-        other, _ = warm_up(lessons, poll)
+        other, _ = warm_up(cache, poll)
         assert other.warm_up.polled == polled
         assert other.warm_up.polls == first.warm_up.polls
         assert other.warm_up.requests == first.warm_up.requests
-        assert [each.requests for each in other.samples] == [each.requests for each in first.samples]
+        assert [each.requests for each in other.reference_runs] == [each.requests for each in first.reference_runs]

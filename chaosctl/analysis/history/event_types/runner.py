@@ -147,7 +147,7 @@ class CallRefused(TrafficNote):
     """A container or a scenario called an address outside the experiment, and chaosctl refused the connection."""
 
 
-# The load on an application. Clients run many *copies* of the scenario at once.
+# The load on an application. Clients run many *iterations* of the scenario at once.
 
 
 class RateChosen(RunnerEvent):
@@ -157,14 +157,14 @@ class RateChosen(RunnerEvent):
 
 
 class ScenarioLearned(RunnerEvent):
-    """The scenario has passed without faults, and its copies are part of the load."""
+    """The scenario has passed without faults, and its iterations are part of the load."""
 
     request_count: int
-    """How many requests of each copy count for the metrics."""
+    """How many requests of each iteration count for the metrics."""
 
 
-class CopyFailed(RunnerEvent):
-    """A copy of the scenario failed under load, or met a server error."""
+class IterationFailed(RunnerEvent):
+    """An iteration of the scenario failed under load, or met a server error."""
 
     why: str
 

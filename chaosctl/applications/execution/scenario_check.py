@@ -1,0 +1,72 @@
+"""Lets the scenario go on after the request under test, so that the user's own assertions count.
+
+A scenario may also fail because chaosctl has sent a request twice, or kept an answer for long. That is no bug of the
+application, so a failure counts only if the scenario passes the same treatment without the fault.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from chaosctl.applications.execution.harness import Harness, WaitingIterations
+from chaosctl.applications.execution.playback import Step
+from chaosctl.applications.records.trials import (
+    ScenarioResult,
+    Trial,
+)
+from chaosctl.services.requests.relay import Reply
+
+
+@dataclass
+class ScenarioCheck:
+    """Serves all trials of one instance."""
+
+    harness: Harness
+    _passes: dict[tuple[object, ...], bool] = field(default_factory=dict)
+    """Whether the scenario passes if these steps are sent in this way without a fault, as far as that was tried."""
+
+    async def finish(self, trial: Trial, iterations: WaitingIterations, replies: Sequence[Reply]) -> ScenarioResult:
+        """Run the scenario to its end, if it has got answers that it expects. A failure still needs `confirm`."""
+        if not self._has_expected_answers(trial, iterations.steps):
+            return ScenarioResult()
+        output = await iterations.finish(replies)
+        if output is not None:
+            output = [self.harness.redactor.redact_output(line) for line in output]
+        return ScenarioResult(failure_output=output, has_timed_out=iterations.has_given_up)
+
+    async def confirm(self, result: ScenarioResult, trial: Trial, steps: list[Step], held_ns: int) -> ScenarioResult:
+        """Return the result without a failure that needs no fault. The trial kept the answer for `held_ns`."""
+        if result.failure_output is None:
+            return result
+        if not await self._passes_without_fault(steps, trial):
+            return ScenarioResult(has_timed_out=result.has_timed_out)
+        if not await self.harness.passes_scenario(steps[:1], None, held_ns=held_ns):
+            return ScenarioResult(has_timed_out=True)
+        return result
+
+    def _has_expected_answers(self, trial: Trial, steps: Sequence[Step]) -> bool:
+        is_sent_once = len(trial.answers) == len(steps) and not trial.fault.get("burst")
+        if trial.not_injected_reason or not is_sent_once or not self._passes.get((*steps, trial.race), True):
+            return False
+        if any(answer.is_error for answer in trial.answers):
+            return False
+        answered = list(zip(steps, trial.answers, strict=True))
+        if trial.race == "twice":  # The scenario knows nothing of the second request.
+            answered = answered[:1]
+        return not any(self.harness.reference.has_failed(step.name, answer) for step, answer in answered)
+
+    async def _passes_without_fault(self, steps: list[Step], trial: Trial) -> bool:
+        """Return whether the scenario passes with the same requests and no fault, in each order that fits the answers.
+
+        It may not expect a second request, or that its own comes second.
+        """
+        if (*steps, trial.race) not in self._passes:
+            is_overtaken = [False]
+            if trial.race == "together" and any(step.is_safe for step in steps):
+                # The scenario gets no answer from the other order: see `Playback.finish`.
+                is_overtaken = [steps[0].number > steps[1].number]
+            elif trial.race == "together" or (trial.race and trial.answers[0].status == trial.answers[1].status):
+                is_overtaken.append(True)
+            passes = partial(self.harness.passes_scenario, steps, trial.race)
+            self._passes[*steps, trial.race] = all([await passes(is_overtaken=each) for each in is_overtaken])
+        return self._passes[*steps, trial.race]

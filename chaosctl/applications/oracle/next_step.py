@@ -1,0 +1,154 @@
+"""Answers the one question that the runner may ask the oracle: what to do next with a trial.
+
+    Wait            The changes may not be final, because work is missing or a job is unfinished. Read them again later.
+    SampleAgain     The wait is over, and something looks wrong. More reference runs may show that it varies anyway.
+    Done            Nothing more could change the result.
+
+The answer decides only what gets recorded. The verdict comes later, from the recording (`judge.py`).
+"""
+
+from dataclasses import dataclass
+from typing import Literal, overload
+
+from chaosctl.applications.oracle.causes import suspect_of
+from chaosctl.applications.oracle.endings import Case
+from chaosctl.applications.oracle.judge import find_symptoms
+from chaosctl.applications.oracle.symptoms import Symptom
+from chaosctl.applications.records.trials import Change, Trial
+from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among
+
+
+@dataclass(frozen=True, kw_only=True)
+class Wait:
+    """More work may come. The fields say what for, so that the runner can choose how long to wait."""
+
+    cause: str = ""
+    """The same text for all trials that wait for the same thing. Empty if the changes look right and final."""
+    looks_wrong: bool = False
+    is_work_missing: bool = False
+    unfinished_jobs: tuple[str, ...] = ()
+    """The tables in which the trial has left something that a program may still pick up."""
+    expects_timer: bool = False
+    """Whether a sweeper or a recovery job, which may run rarely, could still change the result."""
+    may_depend_on_leader: bool = False
+    """Whether the difference could be the name or the fencing token of another replica."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class SampleAgain:
+    """Something looks wrong. The fields say what, so that the runner can choose the reference runs to add."""
+
+    differs_in: Literal["rows", "traits", "answers"] | None
+    """None if the trial does not differ from a reference run, but is stuck, for example."""
+    tables: tuple[str, ...]
+    is_question: bool
+    """Whether all that looks wrong is a question to the user, so that the application may be healthy."""
+    is_undone: bool
+
+
+@dataclass(frozen=True, kw_only=True)
+class Done:
+    """Nothing looks wrong."""
+
+    is_undone: bool
+    """Whether a transaction has given up and taken its work back."""
+
+
+@overload
+def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: Literal[True]) -> Wait | Done: ...
+@overload
+def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | Done: ...
+def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = False) -> Wait | SampleAgain | Done:
+    """Return what to do after the phases that a trial has so far. Waiting comes first, while the runner `may_wait`."""
+    case = Case(trial, reference)
+    symptoms = find_symptoms(case)
+    if may_wait and (wait := _reason_to_wait(case, symptoms[0] if symptoms else None)):
+        return wait
+
+    is_undone = bool(trial.answers and case.fits and case.fits[0].abort)
+    if not symptoms:
+        return Done(is_undone=is_undone)
+    worst = symptoms[0]
+    return SampleAgain(
+        differs_in=_what_differs(symptoms),
+        tables=tuple(worst.subjects),
+        is_question=worst.is_question,
+        is_undone=is_undone,
+    )
+
+
+def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "traits", "answers"] | None:
+    if [symptom.kind for symptom in symptoms] == ["other trait"]:
+        return "traits"
+    if any(symptom.differences for symptom in symptoms):
+        return "rows"
+    if any(symptom.subjects == ["answers"] for symptom in symptoms):
+        return "answers"
+    return None
+
+
+def _reason_to_wait(case: Case, symptom: Symptom | None) -> Wait | None:
+    warm_up = case.reference.warm_up
+    abort = case.fits[0].abort if case.fits else None
+    # An abort may not be over, because "cancelling" looks like "cancelled" if no reference run has either status.
+    new_statuses = sorted(abort.new_words) if abort else []
+    unfinished_jobs = _unfinished_jobs(case, symptom)
+    if not (symptom or new_statuses or unfinished_jobs):
+        return None
+
+    cause = str(suspect_of(case.trial, symptom, warm_up).cause) if symptom else ""
+    if new_statuses and (symptom is None or symptom.is_question):  # Many endings share these statuses.
+        cause = str(new_statuses)
+    expects_timer = any(is_among(table, warm_up.polled) for table, _status in new_statuses)
+    may_depend_on_leader = bool(new_statuses)
+    if symptom and symptom.may_heal:
+        expects_timer |= _may_be_finished_by_timer(case, symptom)
+        may_depend_on_leader |= bool(symptom.differences)
+    return Wait(
+        cause=cause,
+        looks_wrong=symptom is not None,
+        is_work_missing=symptom is not None and symptom.may_heal,
+        unfinished_jobs=tuple(sorted(unfinished_jobs)),
+        expects_timer=expects_timer,
+        may_depend_on_leader=may_depend_on_leader,
+    )
+
+
+def _may_be_finished_by_timer(case: Case, symptom: Symptom) -> bool:
+    """Return whether a sweeper polls a wrong table, or a row has a status such as "trying", which recovery may end."""
+    is_polled = any(is_among(table, case.reference.warm_up.polled) for table in symptom.subjects)
+    if is_polled and not case.trial.race:
+        return True
+    wrong_rows = case.fits[0].wrong.surplus if case.fits else []
+    return any(case.unfinished(row) for row in wrong_rows)
+
+
+def _unfinished_jobs(case: Case, symptom: Symptom | None) -> set[str]:
+    """Return the tables in which the trial has left something that a program may still pick up."""
+    warm_up, request = case.reference.warm_up, case.request
+    rows = [row for row in case.found if row.store == "table"]
+
+    # A table that no request changes for good is one that a worker empties again, such as an outbox.
+    lasting = case.reference.scope(each.name for each in warm_up.requests).tables
+    filled = {row.table for row in rows if row.verb == "new"} - lasting
+    tables = {table for table in filled if is_among(table, {*warm_up.polled, *request.writes})}
+
+    if symptom and not symptom.remains and request.is_async and not case.trial.race:
+        wrong_tables = {row.table for row in rows}.intersection(symptom.subjects)
+        tables |= {table for table in wrong_tables if is_among(table, warm_up.polled)}
+        tables |= _ahead_of_cursors(case, rows)
+    return tables
+
+
+def _ahead_of_cursors(case: Case, rows: list[Change]) -> set[str]:
+    """Return the polled tables with a new row whose key a reader usually notes, and has not noted yet."""
+    noted_by_run = [_noted_tables(run.changes) for run in case.reference.runs_of([case.request.name])]
+    if not noted_by_run:
+        return set()
+    usually_noted = set(case.reference.warm_up.polled).intersection(*noted_by_run)
+    behind = usually_noted - _noted_tables(rows)
+    return {row.table for row in rows if row.verb == "new" and is_among(row.table, behind)}
+
+
+def _noted_tables(rows: list[Change]) -> set[str]:
+    return {table for row in rows for tables in row.newest_of.values() for table in tables}
