@@ -266,7 +266,7 @@ def write(table):
     return message(label=f"UPDATE {table}", writes=[table], commits=True)
 
 
-SQLITE = with_cancel(write("feed"), changes=[FEED], read_error={"app.db": "is a SQLite file"})
+SQLITE = with_cancel(write("feed"), changes=[FEED], unread={"app.db": "is a SQLite file"})
 
 GAPS = {
     "no time was left": (RIGHT, {"left": "ab", "why_stopped": "time was up"}, "2 trials did not run, because time"),

@@ -115,7 +115,7 @@ def test_no_token_survives(make):
 
 
 @pytest.mark.parametrize(
-    ("reference runs", "text", "is_kept"),
+    ("reference_runs", "text", "is_kept"),
     [
         (["paid"] * 3, "paid", True),
         (["paid"] * 3, "failed", True),
