@@ -1,4 +1,4 @@
-"""Ctrl-C during a control run. application/test_application.py has an application that sells out."""
+"""Ctrl-C during a control run. services/requests/test_application.py has an application that sells out."""
 
 from unittest.mock import Mock
 

@@ -18,7 +18,7 @@ CHAOSCTL = [sys.executable, "-m", "chaosctl"]
 
 
 @pytest.fixture(autouse=True)
-def _private_engine(monkeypatch, tmp_path_factory):
+def private_engine(monkeypatch, tmp_path_factory):
     """Skip the test without the engine. Fail instead if CHAOSCTL_ENGINE is "required"."""
     if not (ENGINE_FOLDER / "pid").exists() or not os.access(ENGINE_FOLDER / "docker.sock", os.W_OK):
         give_up = pytest.fail if os.environ.get("CHAOSCTL_ENGINE") == "required" else pytest.skip

@@ -25,7 +25,7 @@ SAVED_SYSTEM = SystemTable(
 
 
 @pytest.fixture
-def _private_engine():
+def private_engine():
     """Replace the fixture of conftest.py, which would skip these tests without an engine."""
 
 

@@ -23,7 +23,7 @@ from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 SHOP = ROOT / "examples/shop/outbox.toml"
 
 

@@ -1,4 +1,4 @@
-"""The preflight tells the adapter what a correct service returns. Whole runs are in tests/services/test_runs.py."""
+"""The preflight tells the adapter what a correct service returns. Whole runs are in test_runs.py."""
 
 from random import Random
 from unittest.mock import Mock

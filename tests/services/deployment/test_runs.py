@@ -22,7 +22,7 @@ from chaosctl.support.units import NS_PER_S
 from tests.conftest import IS_FULL, skip_at_end
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
-EXAMPLES = Path(__file__).parents[2] / "examples"
+EXAMPLES = Path(__file__).parents[3] / "examples"
 KVD = EXAMPLES / "kvd"
 
 PROXY_BYPASSING_LAUNCHER = """
