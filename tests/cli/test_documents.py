@@ -7,7 +7,6 @@ import jsonschema
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.applications.records.exploration import ApplicationExploration, Finding, TriedRequest
 from chaosctl.cli.app import COMMANDS, app
 from tests.conftest import SHORT_PAXOS
 
@@ -91,10 +90,3 @@ def test_schema_rejects_invalid_documents():
 
 def test_every_command_has_a_schema_or_prints_a_report():
     assert set(COMMANDS) - COMMANDS_WITH_REPORT - COMMANDS_WITHOUT_JSON <= set(SCHEMA["$defs"])
-
-
-@pytest.mark.parametrize(
-    ("name", "record"), [("Exploration", ApplicationExploration), ("Finding", Finding), ("TriedRequest", TriedRequest)]
-)
-def test_the_schema_has_the_fields_of_an_exploration(name, record):
-    assert SCHEMA["$defs"][name]["properties"].keys() - {"schema"} == set(record.__struct_fields__)

@@ -8,15 +8,19 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from chaosctl.applications import oracle as trials
 from tests.conftest import HANG_TIMEOUT_S, HERE
 
-MODULES = [f"{trials.__name__}.{module.name}" for module in pkgutil.iter_modules(trials.__path__)]
+MODULES = [
+    f"{package}.{module.name}"
+    for package in ("chaosctl.applications.oracle", "chaosctl.applications.reference")
+    for module in pkgutil.iter_modules([HERE.parent.joinpath(*package.split("."))])
+]
 
 PYTEST = [
     "-m",
     "pytest",
     "tests/applications/oracle",
+    "tests/applications/reference",
     "-x",
     "-q",
     "--tb=no",
@@ -29,7 +33,7 @@ PYTEST = [
 def first_failure(sources: dict[str, str]) -> str | None:
     """Describe the first test that fails if modules have these sources, or return None if all pass."""
     with TemporaryDirectory() as folder:
-        for part in ("chaosctl", "tests/analysis"):
+        for part in ("chaosctl", "tests/analysis", "tests/applications"):
             shutil.copytree(HERE.parent / part, Path(folder, part))
         Path(folder, "tests/__init__.py").touch()
         for module, source in sources.items():

@@ -12,7 +12,6 @@ from tests.mutants.mutation import (
     GeneratedMutant,
     MutationJob,
     first_detection,
-    generate_judge_mutants,
     generate_mutants,
 )
 from tests.mutants.operators import Change, possible_changes
@@ -94,12 +93,6 @@ def test_unchanged_pattern_survives_every_stage():
     no_change = Change(operator="none", function="", start=0, end=0, text="")
     mutant = GeneratedMutant("chaosctl.patterns.transactions.saga", ("saga",), no_change)
     assert first_detection(MutationJob(mutant, seeds=1, schedules=2)) is None
-
-
-@pytest.mark.conformance
-def test_unit_tests_of_the_judge_run_on_the_changed_copy():
-    mutant = next(each for each in generate_judge_mutants() if each.change.function == "Case.has_failed")
-    assert first_detection(MutationJob(mutant, seeds=0, schedules=0))
 
 
 @pytest.mark.thorough

@@ -146,18 +146,6 @@ def test_a_lasting_connection_stops_the_run_on_any_machine(server):
         notes_of_run("start", f"kept = write(('127.0.0.1', {port})); time.sleep(600)")
 
 
-@pytest.mark.thorough
-def test_a_search_stops_if_only_a_fault_leads_to_the_server(server):
-    port = server.getsockname()[1]
-    write_files(f"if os.path.getsize('orders'): kept = write(('127.0.0.1', {port})); time.sleep(600)")
-    arguments = ["explore", "real.toml", "--workers", "1", "--set", "system.environment.MOMENT=start"]
-
-    search = subprocess.run([sys.executable, "-m", "chaosctl", *arguments], capture_output=True, text=True, check=False)
-
-    assert search.returncode == BadInput.exit_code, search.stdout + search.stderr
-    assert f'allow = ["127.0.0.1:{port}"]' in search.stderr
-
-
 def output_with_scenario(action, *settings):
     """Run in another process, because the sockets of the runner belong to the experiment."""
     write_files(f"{action}\nimport urllib.request; urllib.request.urlopen(os.environ['BASE_URL'])")

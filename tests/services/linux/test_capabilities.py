@@ -1,15 +1,12 @@
 """Servers work for root in a container, and advice about privileges works when exactly that is granted."""
 
-import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from tests.environments.confine import CONFINE, DEFAULT_CAPABILITIES, why_not_confinable
-from tests.services.backends.conftest import need
 
 pytestmark = [pytest.mark.linux, pytest.mark.processes, pytest.mark.thorough]
 
@@ -58,17 +55,6 @@ def test_the_advised_capabilities_are_enough(code, dropped):
     container = [*CONFINE, *(f"--cap-drop={name}" for name in dropped)]
     advice = error_of(code, *container).rpartition("Start it with: ")[2]
     assert error_of(code, *container, *advice.split()) is None
-
-
-@pytest.mark.conformance
-def test_a_search_in_a_container_warns_once_for_all_its_instances():
-    need("postgresql")
-    chaosctl = [*CONFINE, "env", f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}", "chaosctl"]
-    subprocess.run([*chaosctl, "new", "application"], check=True)
-    command = [*chaosctl, "explore", "tickets.toml", "--workers=2"]
-    search = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert "Starting new servers" in search.stderr
-    assert search.stderr.count("Other users of this machine can connect") == 1
 
 
 def test_the_advised_sysctl_is_enough():

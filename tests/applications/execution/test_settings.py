@@ -1,0 +1,30 @@
+"""A setting that a server rejects is an error at its line in the file of the application, and not of the trials."""
+
+import pytest
+
+from chaosctl.runner.run import run_on_processes
+from chaosctl.support.errors import BadInput
+from tests.applications.execution.test_scenarios import require
+from tests.services.servers.test_settings import plan_with
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("kind", "right", "wrong"),
+    [
+        ("postgresql", "jit = false", "max_prepared_transaction = 5"),
+        ("postgresql", "temp_file_limit = -1", 'lock_timeout = "soon"'),
+        ("mariadb", "general_log = false", "max_conections = 5"),
+        ("mariadb", "max_connections = 50", 'sql_mode = "LAX"'),
+        ("redis", 'save = "60 1"', 'maxmemory-policy = "never"'),
+        ("redis-sentinel", "lazyfree-lazy-expire = true", "max-memory = 5"),
+        ("etcd", "pre-vote = true", "snapshot-cont = 5"),
+        ("nats", '"jetstream.max_file_store" = 100000000', "max_paylod = 5"),
+        ("rabbitmq", "heartbeat = 5", "consumer_timout = 5"),
+    ],
+)
+def test_the_setting_that_a_server_rejects_is_named(tmp_path, kind, right, wrong):
+    require(kind)
+    with pytest.raises(BadInput, match=r"app.toml:8:.* rejects it"):
+        run_on_processes(plan_with(tmp_path, kind, right, wrong), tmp_path)
