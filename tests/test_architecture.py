@@ -37,7 +37,6 @@ PACKAGES = (
 )
 """From the bottom to the top. Each imports only itself and those before it."""
 
-MAX_BODY_LINES = 50
 MAX_BROAD_EXCEPTS = 6
 
 
@@ -154,15 +153,6 @@ def test_checks_and_metrics_read_only_events_that_are_reported() -> None:
 
 def test_every_module_has_a_docstring() -> None:
     assert not [path for path, tree in parse_modules().items() if tree.body and not ast.get_docstring(tree)]
-
-
-def test_function_bodies_have_at_most_fifty_lines() -> None:
-    too_long = []
-    for path, function in nodes_of_type(ast.FunctionDef, ast.AsyncFunctionDef):
-        body_lines = function.end_lineno - function.body[0].lineno + 1
-        if body_lines > MAX_BODY_LINES:
-            too_long.append(f"{path}: {function.name}")
-    assert not too_long
 
 
 def is_broad(handler: ast.ExceptHandler) -> bool:

@@ -8,7 +8,6 @@ from chaosctl import __version__
 from chaosctl.cli.app import COMMANDS, app
 
 TERMINAL_WIDTH = 80
-MAX_HELP_WORDS = 12
 
 
 def run_chaosctl(*words):
@@ -22,11 +21,11 @@ def test_help_lists_every_command_except_node():
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_options_have_short_help_and_a_metavar(name):
+def test_options_have_help_and_a_metavar(name):
     command = get_command(app).get_command(None, name)
     for parameter in command.params:
         if parameter.param_type_name == "option":
-            assert 2 <= len(parameter.help.split()) <= MAX_HELP_WORDS, parameter.name
+            assert len(parameter.help.split()) >= 2, parameter.name
     assert "<" not in run_chaosctl(name, "--help").stdout, "without a metavar, Typer shows the type, as in <str>"
 
 
