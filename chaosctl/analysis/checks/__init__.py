@@ -139,6 +139,15 @@ CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
 
 CLASSES = CHECKS | {name: check for checks in CHECKS_BY_PATTERN.values() for name, check in checks.items()}
 
+DESCRIPTIONS = {
+    "changes": (
+        "After a fault or a race, an application's data is as after the same requests, one after the other.\n\n"
+        "It compares rows, Redis keys, calls to stubs and declared effects, and the scenario must still pass. "
+        "Only trials\nhave it."
+    ),
+}
+"""For the checks of extensions, so that listing all checks loads only the core. The others have their docstrings."""
+
 SESSION_CHECKS = ("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
 """The session guarantees, for registers and key-value stores."""
 
@@ -171,7 +180,7 @@ def describe_check(name: str) -> str:
         return LEVELS[name].meaning
     if name not in CLASSES:
         return ""
-    return inspect.getdoc(registry.load(CLASSES[name])) or ""
+    return DESCRIPTIONS.get(name) or inspect.getdoc(registry.load(CLASSES[name])) or ""
 
 
 def _is_need(value: object) -> bool:

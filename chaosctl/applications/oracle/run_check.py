@@ -15,11 +15,7 @@ from chaosctl.applications.reference.behavior import ReferenceBehavior
 
 
 class Changes:
-    """After a fault or a race, an application's data is as after the same requests, one after the other.
-
-    It compares rows, Redis keys, calls to stubs and declared effects, and the scenario must still pass. Only trials
-    have it.
-    """
+    """Gives the verdict of the oracle on the trials of one run. `DESCRIPTIONS` has the text for users."""
 
     needs = ()
 

@@ -1,0 +1,18 @@
+"""The core knows some things of applications only by name. These names must stay right."""
+
+from chaosctl.analysis.history.trials import has_ended_trial, has_warmed_up
+from chaosctl.applications.records.trials import TrialEnded, WarmedUp
+from tests.analysis.metrics.run_builder import RunBuilder
+from tests.analysis.verdict import test_verdict
+
+
+def test_the_check_is_documented_and_unknown_for_an_empty_recording():
+    test_verdict.test_every_check_is_documented_and_unknown_for_an_empty_recording("changes")
+
+
+def test_the_core_recognises_the_events_of_trials():
+    run = RunBuilder()
+    for event in (WarmedUp, TrialEnded):
+        run.event(0, "runner", event.event_name(), role="runner")
+    assert has_warmed_up(run.recording)
+    assert has_ended_trial(run.recording)
