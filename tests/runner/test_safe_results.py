@@ -6,7 +6,6 @@ Every secret in this file contains "made-up", so one search finds a leak of any 
 import json
 import os
 import shutil
-import sys
 from base64 import b64encode
 from urllib.parse import quote_plus
 
@@ -17,7 +16,6 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.support import masking
 from chaosctl.support.errors import BadInput
-from tests.logs import read_log
 
 CREDENTIAL = 'made-up/4711 "{key}" and more'
 """A secret with characters that JSON, URLs and templates treat specially."""
@@ -25,53 +23,6 @@ CREDENTIAL = 'made-up/4711 "{key}" and more'
 COMMANDS_THAT_READ_RESULTS = ("check", "report", "replay", "shrink")
 
 # A key-value store that leaks its secrets into its log and its error responses.
-LEAKY_SERVICE = """
-import json, os, sys
-from http.server import BaseHTTPRequestHandler, HTTPServer
-
-values = {}
-requests = []
-
-class Handler(BaseHTTPRequestHandler):
-    def do_GET(self):
-        print(self.headers, sys.argv, os.environ["DB_PASSWORD"], file=sys.stderr)
-        requests.append(self.path)
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        credentials = [self.headers["X-Mine"], self.headers["Authorization"]]
-
-        status = 200
-        text = values.get(self.path, b"null")
-        if credentials != [os.environ["MINE"], "Bearer made-up-1"]:
-            status = 401
-        elif len(requests) > 10 and len(requests) % 3 == 0:  # The first requests show that the service works.
-            status = 500
-            text = json.dumps(credentials).encode()
-        elif body:
-            values[self.path] = body
-
-        self.send_response(status)
-        self.end_headers()
-        self.wfile.write(text)
-
-    do_PUT = do_GET
-
-HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
-"""
-
-EXPERIMENT = """
-name = "secrets"
-duration = "1s"
-workload = { rate = 100, timeout = "10s" }
-faults = [{ kind = "command", start = ["ls", "${MINE}"], at = "100ms", duration = "100ms" }]
-[system]
-nodes = 1
-[system.service]
-start = ["PYTHON", "service.py", "{port:80}", "--token", "made-up-2"]
-ready = "http://{listen:80}/"
-environment = { DB_PASSWORD = "made-up-3" }
-headers = { X-Mine = "${MINE}", Authorization = "Bearer made-up-1" }
-operations = { read = { get = "/{key}" }, write = { put = "/{key}", body = "{value}" } }
-""".replace("PYTHON", sys.executable)
 
 
 @pytest.fixture(autouse=True)
@@ -88,26 +39,6 @@ def run_command(*words):
     result = CliRunner().invoke(app, list(words))
     assert isinstance(result.exception, BadInput | SystemExit | None), result.exception
     return f"{result.output}{result.exception}"
-
-
-@pytest.mark.processes
-def test_secrets_reach_the_service_but_not_the_results(tmp_path):
-    (tmp_path / "service.py").write_text(LEAKY_SERVICE)
-    (tmp_path / "secrets.toml").write_text(EXPERIMENT)
-    assert "secrets.toml:5: the environment variable MINE is not set" in run_command("run", "secrets.toml")
-
-    os.environ["MINE"] = CREDENTIAL
-    assert "made-up" not in run_command("run", "secrets.toml")
-    assert "made-up" not in run_command("report", "--html", "--junit")
-
-    paths = [path for path in (tmp_path / "results").rglob("*") if path.is_file()]
-    for path in paths:
-        assert b"made-up" not in read_log(path), path
-
-    contents = {path.name: read_log(path).decode() for path in paths}
-    assert '"type":"ok"' in contents["history.jsonl"], "the service did not accept the credentials"
-    for name in ("stderr.log", "events.jsonl.gz", "experiment.toml", "report.html"):
-        assert "${MINE}" in contents[name], name
 
 
 @pytest.mark.parametrize(
