@@ -12,3 +12,7 @@ BACKENDS = {
 
 RESULT_KINDS = {"explore.json": "chaosctl.applications.reports.result:ExplorationResult"}
 """The `SearchResult` that reports show in place of a run, by the file that the search has left in the run's folder."""
+
+
+FIRST_TRIAL_FLOW = "chaosctl.applications.reports.first_trial:first_trial_flow"
+"""Returns the `RequestFlow` to draw for a recording that has trials. Only their oracle knows which went wrong."""

@@ -7,8 +7,7 @@ An *exchange* is a command with its answer, a whole transaction, or a delivery w
 of an exchange carries the request's ID, all its messages belong to the request. So the INSERT that has the ID also
 brings in its BEGIN and COMMIT.
 
-Some work refers to the request only by another key, such as the number of a row, and is not found under load. In a
-trial (`trials.py`) the application is otherwise idle, so all messages of the request are known.
+Some work refers to the request only by another key, such as the number of a row, and is not found under load.
 """
 
 import re
@@ -19,14 +18,13 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from chaosctl.analysis.history.effects import attempts_of
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow, MessageRow
-from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.records.trials import ReferenceRunEnded, Trial, TrialEnded, WarmedUp
-from chaosctl.applications.reference.behavior import bare_name, is_like
+from chaosctl.analysis.history.trials import has_ended_trial
+from chaosctl.support.extensions import FIRST_TRIAL_FLOW
+from chaosctl.support.registry import load
 
 CLIENT = "client"
 
@@ -93,18 +91,7 @@ def request_flow(recording: Recording, request_id: str) -> RequestFlow:
     It has no steps if no message carried the ID. Raises BadInput if the message log is damaged.
     """
     messages = _messages_of_request(recording, _ids_of_request(recording, request_id))
-    return _flow(recording, request_id, messages, None, set())
-
-
-def trial_flow(recording: Recording, position: int, subjects: Sequence[str]) -> RequestFlow:
-    """Return the flow of a trial, given its position and its wrong tables. Raises BadInput for a damaged log."""
-    trials = [event.trial for event in events_of(recording, TrialEnded)]
-    if not 0 <= position < len(trials):
-        return RequestFlow("", steps=[], faults=[])
-    trial = trials[position]
-    wanted = set(trial.observation.messages)
-    messages = _join_rows(row for row in recording.messages() if row.id in wanted)
-    return _flow(recording, trial.injection.key, messages, trial, set(map(bare_name, subjects)))
+    return flow_of(recording, request_id, messages, Annotator(recording))
 
 
 def first_request(recording: Recording, failed: CheckResult | None) -> RequestFlow | None:
@@ -114,10 +101,8 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
     """
     if recording.info.workload != "application":
         return None
-    if events_of(recording, TrialEnded):
-        symptoms = [each.symptom for each in judge_trials(recording, recording.info.ignored_changes)[1]]
-        wrong = [(position, symptom.subjects) for position, symptom in enumerate(symptoms) if symptom]
-        flow = trial_flow(recording, *next(iter(wrong), (0, [])))
+    if has_ended_trial(recording):
+        flow: RequestFlow = load(FIRST_TRIAL_FLOW)(recording)
     elif (request_id := _first_request_id(recording, failed)) is not None:
         flow = request_flow(recording, request_id)
     else:
@@ -139,7 +124,7 @@ def _first_request_id(recording: Recording, failed: CheckResult | None) -> str |
 # Finding the messages and faults of a request in the logs.
 
 
-class _Message(msgspec.Struct):
+class JoinedMessage(msgspec.Struct):
     """The rows of one message, joined."""
 
     sent: MessageRow
@@ -147,7 +132,7 @@ class _Message(msgspec.Struct):
     """Whether it brought the request's ID into its exchange."""
     fault_occurrences: set[int] = set()
     is_lost: bool = False
-    answer: "_Message | None" = None
+    answer: "JoinedMessage | None" = None
 
     @property
     def is_hit(self) -> bool:
@@ -172,7 +157,7 @@ def _ids_of_request(recording: Recording, request_id: str) -> set[str]:
     return {str(client_id), *answered_ids}
 
 
-def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[_Message]:
+def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[JoinedMessage]:
     """Return the messages of a request's exchanges. The ID may appear late in one, so this reads the log twice."""
     first_with_id: dict[_Exchange, MessageRow] = {}
     for row in recording.messages():
@@ -182,7 +167,7 @@ def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[_M
     # An exchange may begin long before the request, as when a worker waits on an empty queue. So leave out all
     # messages from before the ID first appeared.
     start_ns = min((row.time for row in first_with_id.values()), default=0)
-    messages = _join_rows(
+    messages = join_rows(
         row
         for row in recording.messages()
         if row.status != "sent" or (row.time >= start_ns and _exchange_of(row) in first_with_id)
@@ -192,12 +177,12 @@ def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[_M
     return messages
 
 
-def _join_rows(rows: Iterable[MessageRow]) -> list[_Message]:
+def join_rows(rows: Iterable[MessageRow]) -> list[JoinedMessage]:
     """Return the messages that these rows send, with what has become of them."""
-    messages: dict[int, _Message] = {}
+    messages: dict[int, JoinedMessage] = {}
     for row in rows:
         if row.status == "sent":
-            messages[row.id] = _Message(row)
+            messages[row.id] = JoinedMessage(row)
         message = messages.get(row.id)
         if message is not None:
             message.fault_occurrences.update(row.faults)
@@ -206,8 +191,8 @@ def _join_rows(rows: Iterable[MessageRow]) -> list[_Message]:
     return list(messages.values())
 
 
-def _pair_answers(messages: Iterable[_Message]) -> None:
-    waiting: defaultdict[object, list[_Message]] = defaultdict(list)
+def _pair_answers(messages: Iterable[JoinedMessage]) -> None:
+    waiting: defaultdict[object, list[JoinedMessage]] = defaultdict(list)
     for message in messages:
         sent = message.sent
         client = (sent.dest, sent.in_reply_to) if sent.is_answer else (sent.process, sent.msg_id)
@@ -218,7 +203,7 @@ def _pair_answers(messages: Iterable[_Message]) -> None:
             calls.pop(0).answer = message
 
 
-def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Message]) -> list[FaultPeriod]:
+def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[JoinedMessage]) -> list[FaultPeriod]:
     """Return the faults during the request. Without any, return the next crash of a node that it had reached.
 
     Such a crash may have erased work that the node had accepted, but not yet done or saved.
@@ -245,14 +230,37 @@ def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Messag
 # From messages to steps.
 
 
-def _flow(
-    recording: Recording, request_id: str, messages: list[_Message], trial: Trial | None, wrong_tables: set[str]
-) -> RequestFlow:
+class Annotator:
+    """Says what the hops of a flow are called, and which of them matter. A trial knows more, and has a subclass."""
+
+    def __init__(self, recording: Recording) -> None:
+        self._services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
+
+    def service_of(self, node: str) -> str:
+        return self._services.get(node, CLIENT)
+
+    def ends_of(self, sent: MessageRow) -> tuple[str, str]:
+        """Return the names of the sender and the receiver."""
+        return self.service_of(sent.process), self.service_of(sent.dest)
+
+    def label_of(self, sent: MessageRow) -> str:
+        return _label_of(sent)
+
+    def is_retry(self, sent: MessageRow) -> bool:  # noqa: ARG002 - for subclasses.
+        """Return whether the client begins another attempt with this message."""
+        return False
+
+    def touches_wrong_data(self, sent: MessageRow, receiver: str) -> bool:  # noqa: ARG002 - for subclasses.
+        """Return whether a message reads or writes something that is known to be wrong in the end."""
+        return False
+
+
+def flow_of(recording: Recording, request_id: str, messages: list[JoinedMessage], annotator: Annotator) -> RequestFlow:
     """Turn each message into a hop, and add the faults that no hop shows."""
     if not messages:
         return RequestFlow(request_id, steps=[], faults=[])
     faults = _faults_of_request(Phases.of(recording).faults, messages)
-    hops = list(_hops_of(messages, faults, _Names(recording, messages, trial), wrong_tables, trial))
+    hops = list(_hops_of(messages, faults, annotator))
 
     shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
     other_faults = [fault for fault in faults if fault.row.occurrence not in shown_on_hops]
@@ -260,80 +268,25 @@ def _flow(
     return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
 
 
-class _Names:
-    """Names the ends of messages after their services, and the answers to clients after their statuses.
-
-    Some trials are *races*: a fault holds one request in a program while a second overtakes it. To keep the two apart,
-    that program is called "first" or "second", after the request that a message belongs to.
-    """
-
-    def __init__(self, recording: Recording, messages: Sequence[_Message], trial: Trial | None) -> None:
-        self._services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
-        self._second_messages = set(trial.injection.second_messages if trial else ())
-        held = next((message.sent for message in messages if message.fault_occurrences), None)
-        self._racing_service = self._program_of(held, recording) if held and self._second_messages else None
-        self._statuses = dict(_statuses(recording, messages, trial)) if trial else {}
-
-    def _program_of(self, held: MessageRow, recording: Recording) -> str:
-        """Return the caller. A server that answers or delivers is the same for both requests."""
-        sender, receiver = (self._services.get(node, CLIENT) for node in (held.process, held.dest))
-        is_server = any(event.warm_up.role_of(sender) == "server" for event in events_of(recording, WarmedUp))
-        return receiver if is_server or (held.is_answer and held.connection) else sender
-
-    def label_of(self, sent: MessageRow) -> str:
-        return self._statuses.get(sent.id) or _label_of(sent)
-
-    def of(self, node: str, sent: MessageRow) -> str:
-        service = self._services.get(node, CLIENT)
-        if service != self._racing_service:
-            return service
-        return "second" if sent.id in self._second_messages else "first"
-
-
-def _requests_in(messages: Sequence[_Message]) -> list[_Message]:
-    return [message for message in messages if not (message.sent.connection or message.sent.is_answer)]
-
-
-def _statuses(recording: Recording, messages: Sequence[_Message], trial: Trial) -> Iterator[tuple[int, str]]:
-    """Yield the ID and the label of each answer that a client got. A form may refuse with status 200."""
-    reference_runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
-    for position, (request, answer) in enumerate(zip(_requests_in(messages), trial.answers, strict=False)):
-        name = trial.requests[position if trial.race else 0]
-        usual = [reference_run.answers[0] for reference_run in reference_runs if reference_run.requests == [name]]
-        label = answer.status
-        if usual and not (answer.is_error or answer.is_refusal or is_like(answer, usual)):
-            label += f", not the usual {'answer' if label == usual[0].status else usual[0].status}"
-        if request.answer and not request.answer.is_lost:
-            yield request.answer.sent.id, label
-
-
-def _hops_of(
-    messages: Sequence[_Message],
-    faults: Sequence[FaultPeriod],
-    names: _Names,
-    wrong_tables: set[str],
-    trial: Trial | None,
-) -> Iterator[Hop]:
-    retries = [request.sent.id for request in _requests_in(messages)[1:]] if trial and not trial.race else []
-    deciding = _deciding_commits(messages, wrong_tables)
+def _hops_of(messages: Sequence[JoinedMessage], faults: Sequence[FaultPeriod], annotator: Annotator) -> Iterator[Hop]:
+    deciding = _deciding_commits(messages, annotator)
     attempt = 0
     first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By kind of message.
     for message in messages:
         sent = message.sent
-        sender = names.of(sent.process, sent)
-        receiver = names.of(sent.dest, sent)
-        kind = (sender, receiver, names.label_of(sent))
+        sender, receiver = annotator.ends_of(sent)
+        kind = (sender, receiver, annotator.label_of(sent))
         is_first_of_kind = kind not in first_exchanges
         first_exchange = first_exchanges.setdefault(kind, _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
-        is_wrong = _touches(sent, receiver, wrong_tables)
-        attempt += sent.id in retries
+        is_wrong = annotator.touches_wrong_data(sent, receiver)
+        attempt += annotator.is_retry(sent)
         yield Hop(
             id=sent.id,
             start_ns=sent.time,
             sender=sender,
             receiver=receiver,
-            label=names.label_of(sent),
+            label=annotator.label_of(sent),
             sql=sent.sql,
             attempt=attempt,
             fate=_fate_of(message, faults),
@@ -349,17 +302,13 @@ def _hops_of(
         )
 
 
-def _touches(sent: MessageRow, receiver: str, tables: set[str]) -> bool:
-    return not sent.is_answer and not tables.isdisjoint(map(bare_name, (*sent.type.split(), receiver)))
-
-
-def _deciding_commits(messages: Sequence[_Message], wrong_tables: set[str]) -> set[int]:
+def _deciding_commits(messages: Sequence[JoinedMessage], annotator: Annotator) -> set[int]:
     """Return the IDs of the last commit before the fault, and of the nearest ones that have a wrong table or it."""
     hit = next((position for position, message in enumerate(messages) if message.fault_occurrences), 0)
     exchanges = set()
     for message in messages:
         sent = message.sent
-        if message.is_hit or (_touches(sent, sent.dest, wrong_tables) and not sent.type.startswith("SELECT")):
+        if message.is_hit or (annotator.touches_wrong_data(sent, sent.dest) and not sent.type.startswith("SELECT")):
             exchanges.add(_exchange_of(sent))
     before, after = (
         [each.sent for each in part if each.sent.commits and not each.sent.is_answer]
@@ -371,7 +320,7 @@ def _deciding_commits(messages: Sequence[_Message], wrong_tables: set[str]) -> s
     return {sent.id for sent in deciding}
 
 
-def _fate_of(call: _Message, faults: Sequence[FaultPeriod]) -> Fate:
+def _fate_of(call: JoinedMessage, faults: Sequence[FaultPeriod]) -> Fate:
     if call.answer is None:
         return "lost" if call.is_lost else "unknown"
     fate = _FATES.get(call.answer.sent.type.partition("answer to ")[0], "unknown")
@@ -380,7 +329,7 @@ def _fate_of(call: _Message, faults: Sequence[FaultPeriod]) -> Fate:
     return "unknown" if fate == "confirmed" and any(call.sent.time <= each.start_ns for each in crashes) else fate
 
 
-def _is_routine(message: _Message) -> bool:
+def _is_routine(message: JoinedMessage) -> bool:
     """Return whether a message is a BEGIN or a plain answer that neither met a fault nor brought the ID."""
     if message.fault_occurrences or message.is_lost or message.is_first_with_id:
         return False

@@ -13,7 +13,8 @@ import msgspec
 
 from chaosctl.analysis.history.files.folder import SEARCH_FILE, read_json, safe_join, validate_json
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.analysis.history.request_flow import RequestFlow, trial_flow
+from chaosctl.analysis.history.request_flow import RequestFlow
+from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import StackTrace
 
 EXPLORATION_FILE = "explore.json"

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.analysis.history.request_flow import trial_flow
+from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import Answer, StackFrame, Stacks, StackTrace, Trial
 from chaosctl.applications.reports.ci import annotations
 from chaosctl.reports.sequence.request import diagram_of_request

@@ -3,7 +3,6 @@
 from msgspec import to_builtins
 
 from chaosctl.analysis.history.files.folder import write_json
-from chaosctl.analysis.history.request_flow import trial_flow
 from chaosctl.applications.records.exploration import (
     EXPLORATION_FILE,
     ApplicationExploration,
@@ -12,6 +11,7 @@ from chaosctl.applications.records.exploration import (
     Statement,
     TriedRequest,
 )
+from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import StackFrame
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.request import diagram_of_request

@@ -1,0 +1,81 @@
+"""The path of a trial's request through the application, which reports draw as a sequence diagram.
+
+The application is otherwise idle during a trial, so all messages of the request are known, also those without its ID.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import MessageRow
+from chaosctl.analysis.history.request_flow import Annotator, JoinedMessage, RequestFlow, flow_of, join_rows
+from chaosctl.applications.records.trials import ReferenceRunEnded, Trial, TrialEnded, WarmedUp
+from chaosctl.applications.reference.behavior import bare_name, is_like
+
+
+def trial_flow(recording: Recording, position: int, subjects: Sequence[str]) -> RequestFlow:
+    """Return the flow of a trial, given its position and its wrong tables. Raises BadInput for a damaged log."""
+    trials = [event.trial for event in events_of(recording, TrialEnded)]
+    if not 0 <= position < len(trials):
+        return RequestFlow("", steps=[], faults=[])
+    trial = trials[position]
+    wanted = set(trial.observation.messages)
+    messages = join_rows(row for row in recording.messages() if row.id in wanted)
+    return flow_of(recording, trial.injection.key, messages, _TrialAnnotator(recording, messages, trial, subjects))
+
+
+class _TrialAnnotator(Annotator):
+    """Knows the retries of a trial, the statuses that its client got, and the tables that it has left wrong.
+
+    Some trials are *races*: a fault holds one request in a program while a second overtakes it. To keep the two apart,
+    that program is called "first" or "second", after the request that a message belongs to.
+    """
+
+    def __init__(
+        self, recording: Recording, messages: Sequence[JoinedMessage], trial: Trial, subjects: Sequence[str]
+    ) -> None:
+        super().__init__(recording)
+        self._second_messages = set(trial.injection.second_messages)
+        held = next((message.sent for message in messages if message.fault_occurrences), None)
+        self._racing_service = self._program_of(held, recording) if held and self._second_messages else None
+        self._statuses = dict(_statuses(recording, messages, trial))
+        self._retries = [] if trial.race else [request.sent.id for request in _requests_in(messages)[1:]]
+        self._wrong_tables = set(map(bare_name, subjects))
+
+    def ends_of(self, sent: MessageRow) -> tuple[str, str]:
+        request = "second" if sent.id in self._second_messages else "first"
+        sender, receiver = (request if name == self._racing_service else name for name in super().ends_of(sent))
+        return sender, receiver
+
+    def label_of(self, sent: MessageRow) -> str:
+        return self._statuses.get(sent.id) or super().label_of(sent)
+
+    def is_retry(self, sent: MessageRow) -> bool:
+        return sent.id in self._retries
+
+    def touches_wrong_data(self, sent: MessageRow, receiver: str) -> bool:
+        names = map(bare_name, (*sent.type.split(), receiver))
+        return not sent.is_answer and not self._wrong_tables.isdisjoint(names)
+
+    def _program_of(self, held: MessageRow, recording: Recording) -> str:
+        """Return the caller. A server that answers or delivers is the same for both requests."""
+        sender, receiver = self.service_of(held.process), self.service_of(held.dest)
+        is_server = any(event.warm_up.role_of(sender) == "server" for event in events_of(recording, WarmedUp))
+        return receiver if is_server or (held.is_answer and held.connection) else sender
+
+
+def _requests_in(messages: Sequence[JoinedMessage]) -> list[JoinedMessage]:
+    return [message for message in messages if not (message.sent.connection or message.sent.is_answer)]
+
+
+def _statuses(recording: Recording, messages: Sequence[JoinedMessage], trial: Trial) -> Iterator[tuple[int, str]]:
+    """Yield the ID and the label of each answer that a client got. A form may refuse with status 200."""
+    reference_runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
+    for position, (request, answer) in enumerate(zip(_requests_in(messages), trial.answers, strict=False)):
+        name = trial.requests[position if trial.race else 0]
+        usual = [reference_run.answers[0] for reference_run in reference_runs if reference_run.requests == [name]]
+        label = answer.status
+        if usual and not (answer.is_error or answer.is_refusal or is_like(answer, usual)):
+            label += f", not the usual {'answer' if label == usual[0].status else usual[0].status}"
+        if request.answer and not request.answer.is_lost:
+            yield request.answer.sent.id, label

@@ -1,0 +1,15 @@
+"""Chooses the request that the report of a run of trials draws. The core finds it as `FIRST_TRIAL_FLOW`."""
+
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.request_flow import RequestFlow
+from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.records.flow import trial_flow
+
+
+def first_trial_flow(recording: Recording) -> RequestFlow:
+    """Return the flow of the first trial that went wrong, or else of the very first."""
+    _oracle, judgements = judge_trials(recording, recording.info.ignored_changes)
+    for position, judgement in enumerate(judgements):
+        if judgement.symptom:
+            return trial_flow(recording, position, judgement.symptom.subjects)
+    return trial_flow(recording, 0, [])
