@@ -2,6 +2,7 @@
 
 import ast
 import re
+import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator
@@ -29,13 +30,25 @@ PACKAGES = (
     "experiment",
     "analysis",
     "faults",
-    "services",
     "runner",
     "search",
     "reports",
+    "services",
+    "applications",
     "cli",
 )
 """From the bottom to the top. Each imports only itself and those before it."""
+
+EXTENSIONS = ("services", "applications")
+"""The packages before these are the core."""
+
+REGISTRIES = {
+    "analysis/checks/__init__.py",
+    "runner/subjects/__init__.py",
+    "runner/workloads/__init__.py",
+    "support/extensions.py",
+}
+"""The only files that may name a module of an extension above them, as a string."""
 
 MAX_BROAD_EXCEPTS = 6
 
@@ -94,6 +107,50 @@ def test_a_module_imports_downwards_only() -> None:
         if forbidden := imported_packages(tree).intersection(PACKAGES).difference(allowed):
             forbidden_imports[str(path)] = forbidden
     assert not forbidden_imports, "these import upwards"
+
+
+def test_only_registries_name_an_extension_above_them() -> None:
+    """Otherwise `load("chaosctl.services...")` could hide an import from the test above."""
+    naming_files = set()
+    for path, constant in nodes_of_type(ast.Constant):
+        file = path.relative_to(SOURCE)
+        reference = re.match(r"chaosctl\.(\w+)", str(constant.value))
+        if reference and reference[1] in EXTENSIONS and file.parts[0] in PACKAGES[: PACKAGES.index(reference[1])]:
+            naming_files.add(file.as_posix())
+    assert naming_files == REGISTRIES
+
+
+def test_only_the_tests_of_applications_import_them() -> None:
+    """So the core and services can be tested without that package."""
+    importers = []
+    for path in (ROOT / "tests").rglob("*.py"):
+        source = path.read_text(encoding="utf-8")
+        if "applications" in source and not path.is_relative_to(ROOT / "tests/applications"):
+            names = imported_names(ast.parse(source))
+            if any(name.startswith(("chaosctl.applications", "tests.applications")) for name in names):
+                importers.append(path)
+    assert not importers
+
+
+SIMULATE_AND_LIST_MODULES = """
+import sys
+from typer.testing import CliRunner
+import chaosctl
+from chaosctl.cli.app import app
+
+assert chaosctl.run("paxos/one-accepts", simulate=True)
+run = "run --simulate paxos/one-accepts"
+for command in (run, f"{run} --json", "report --markdown", "report --html --junit", "check"):
+    assert CliRunner().invoke(app, command).exit_code == 0, command
+print(*sys.modules)
+"""
+
+
+@pytest.mark.processes
+def test_a_simulated_run_and_its_reports_load_only_the_core() -> None:
+    modules = subprocess.check_output([sys.executable, "-c", SIMULATE_AND_LIST_MODULES], text=True).split()
+    assert "chaosctl.reports.html.index" in modules
+    assert [name for name in modules if name.startswith(("chaosctl.services", "chaosctl.applications"))] == []
 
 
 @pytest.mark.parametrize("name", ["api.py", "pytest_plugin.py"])
@@ -164,7 +221,7 @@ def test_at_most_six_broad_excepts() -> None:
     packages = [
         path.relative_to(SOURCE).parts[0] for path, handler in nodes_of_type(ast.ExceptHandler) if is_broad(handler)
     ]
-    assert set(packages) <= {"support", "analysis", "runner", "services"}
+    assert set(packages) <= {"support", "analysis", "runner", *EXTENSIONS}
     assert len(packages) <= MAX_BROAD_EXCEPTS
 
 
