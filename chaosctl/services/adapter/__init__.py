@@ -1,1 +1,10 @@
-"""The process beside each node of a system: it starts the programs, and sends them the operations of clients."""
+"""The process beside each node of a service: it starts the programs, and sends them the operations of clients.
+
+Start with `adapter.py`, its main loop. The runner tells it what to run through `instructions.py`.
+
+    service_programs.py   starts the programs, and guard.py keeps them from servers outside the experiment
+    driver.py             calls a `System` for each operation, on the threads of workers.py
+    program.py            is that `System` for the user's program, and http/ sends its requests
+
+A known server has its `System` in `services/servers/`.
+"""

@@ -1,1 +1,12 @@
-"""Starts services for one run, tries them, and applies its faults step by step. Start reading at `subject.py`."""
+"""Takes services through one run. These are the subclasses of the core's `Subject` and `Deployment`.
+
+In the order of a run:
+
+    subject.py          what is known before it: the checks, and whether this machine has all that the file needs
+    setup.py            mounts the disks, builds the carrier, and writes the instructions of each adapter
+    deployment.py       starts the nodes, and adapter_router.py carries what clients say to their adapters
+    preflight.py        tries each operation, so that an error in the file never becomes a verdict
+    steps.py            applies the faults of a `stepwise` file one at a time, with a recovery after each
+
+If clients send the user's own requests in place of a standard workload, `own_requests.py` extends the deployment.
+"""

@@ -1,1 +1,13 @@
-"""The mechanisms behind faults on real programs. TCP proxy and process trees work on macOS too, the rest does not."""
+"""The mechanisms of the operating system behind faults on real programs.
+
+Start with `carrier.py`, the interface of what passes the traffic between nodes. There are two:
+
+    tcp_proxy.py   `network = "streams"`: forwards each connection through a tcp_pipe.py. It works on macOS too.
+    packets.py     `network = "packets"`: gives each node a network of its own (namespaces.py), joined by switch.py
+
+The other mechanisms are independent of each other:
+
+    power_cut.py        disks that lose what was not synced
+    connect_filter.py   holds back each `connect`, so that a program cannot reach a server outside the experiment
+    users.py            runs servers under accounts of their own if chaosctl is root
+"""
