@@ -89,7 +89,8 @@ def _before_retry(case: Case) -> Case | None:
     trial = case.trial
     if trial.first_attempt.changes is None or trial.race:
         return None
-    return Case(replace(trial, answers=trial.answers[:1], changes=trial.first_attempt.changes), case.reference)
+    observation = replace(trial.observation, answers=trial.answers[:1], changes=trial.first_attempt.changes)
+    return Case(replace(trial, observation=observation), case.reference)
 
 
 def _is_polled(first: Case, once: Fit) -> bool:

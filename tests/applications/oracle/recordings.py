@@ -12,6 +12,7 @@ import msgspec
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
+from chaosctl.applications.oracle.next_step import Wait, next_step
 from chaosctl.applications.records.trials import (
     Answer,
     Change,
@@ -189,6 +190,12 @@ class Run:
     def judgement(self) -> Judgement:
         """Return that of the last trial."""
         return judge_trials(self.recording(), self.ignore)[1][-1]
+
+    def unfinished_jobs(self) -> list[str]:
+        """Return the tables for whose jobs the runner would wait in the last trial."""
+        reference, judgements = judge_trials(self.recording(), self.ignore)
+        step = next_step(judgements[-1].trial, reference, may_wait=True)
+        return list(step.unfinished_jobs) if isinstance(step, Wait) else []
 
     def verdict(self) -> str:
         """Return "pass", "remark", or the symptom, such as "lost: orders". A doubt adds a question mark."""

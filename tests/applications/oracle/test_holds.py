@@ -4,7 +4,6 @@ import pytest
 
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.applications.oracle.causes import suspect_of
-from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.run_check import Changes
 from chaosctl.applications.records.trials import Answer, KnownLock
 from tests.applications.oracle.recordings import ERROR, OK, app, changed, key, new
@@ -56,8 +55,7 @@ def test_work_is_pending_only_while_a_cursor_is_behind(has_moved):
     cursor.newest_of = {"position": ["events"]}
     event = new("events", kind="a")
     feed = app([event, cursor, new("mails", kind="a")], request={"is_async": True}, polled=["cursors", "events"])
-    judge, [judgement] = judge_trials(feed.fault([event] + [cursor] * has_moved).recording(), ())
-    assert judge.unfinished_jobs(judgement.trial, judgement.symptom) == ([] if has_moved else ["events"])
+    assert feed.fault([event] + [cursor] * has_moved).unfinished_jobs() == ([] if has_moved else ["events"])
 
 
 def test_a_trial_that_has_not_outlasted_its_timer_proves_nothing():

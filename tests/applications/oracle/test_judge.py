@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from chaosctl.analysis.history.event_types import MalformedEventError
-from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.oracle.judge import judge_trial, judge_trials
 from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, ReferenceRun
 from chaosctl.applications.reference.rows import Redactor
 from tests.applications.oracle.recordings import (
@@ -674,7 +674,7 @@ def renamed(run, names):
         row.newest_of = {new_names[path]: tables for path, tables in row.newest_of.items()}
         row.table, row.cells = new_names[row.table], {new_names[path]: pair for path, pair in row.cells.items()}
     mentions = [run.warm_up.polled, run.warm_up.tables, *(each.tables for each in run.warm_up.effects.values())]
-    mentions += [each.written_after_fault for each in run.trials]
+    mentions += [each.first_attempt.written_after_fault for each in run.trials]
     messages = [each for request in run.warm_up.requests for each in request.messages]
     mentions += [names for each in messages for names in (each.reads, each.writes)]
     for tables in mentions:
@@ -754,15 +754,14 @@ ASYNC_QUEUE = app([job(), PAYMENT], request={"is_async": True}, polled=["jobs"])
     ],
 )
 def test_runner_waits_for_a_job_that_a_program_may_still_pick_up(run, tables):
-    judge, [(trial, symptoms, *_)] = judge_trials(run.recording(), ())
-    assert judge.unfinished_jobs(trial, next(iter(symptoms), None)) == tables
+    assert run.unfinished_jobs() == tables
 
 
 def test_later_reference_runs_can_show_that_a_value_varies():
     judge, [(trial, [symptom], *_)] = judge_trials(app([new("t", day=1)]).fault([new("t", day=2)]).recording(), ())
     judge.runs += app([new("t", day=2)]).reference_runs
     assert symptom
-    assert not judge.judge(trial).symptom
+    assert not judge_trial(trial, judge).symptom
 
 
 def test_damage_that_outlasts_a_restart_does_not_become_normal():
