@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
-SHOW = f"{os.environ['BASE_URL']}/shows/{os.environ['CHAOSCTL_ID']}"  # Each copy of the scenario has its own show.
+SHOW = f"{os.environ['BASE_URL']}/shows/{os.environ['CHAOSCTL_ID']}"  # Each run of the scenario has its own show.
 
 
 def post(url):

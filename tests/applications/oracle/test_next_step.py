@@ -1,0 +1,49 @@
+"""The runner learns from one function whether to wait, to sample again, or to stop."""
+
+import re
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from chaosctl.applications import execution
+from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.oracle.next_step import Done, SampleAgain, Wait, next_step
+from chaosctl.applications.records.trials import Trial
+from tests.applications.oracle.recordings import app, new
+
+ORDER, PAYMENT = new("orders", total=5), new("payments", amount=5)
+SHOP = app([ORDER, PAYMENT])
+
+
+def steps_for(run):
+    """Return the answer while the runner may wait, and afterwards."""
+    reference, [judgement] = judge_trials(run.recording(), ())
+    return next_step(judgement.trial, reference, may_wait=True), next_step(judgement.trial, reference)
+
+
+def test_a_trial_with_the_usual_changes_is_done_at_once():
+    assert steps_for(SHOP.fault([ORDER, PAYMENT])) == (Done(is_undone=False), Done(is_undone=False))
+
+
+@pytest.mark.parametrize(("payments", "is_work_missing"), [(0, True), (2, False)])
+def test_wrong_changes_are_first_waited_for_and_then_sampled_again(payments, is_work_missing):
+    wait, afterwards = steps_for(SHOP.fault([ORDER, *[PAYMENT] * payments]))
+    assert isinstance(wait, Wait)
+    assert (wait.is_work_missing, wait.expects_timer) == (is_work_missing, False)
+    assert afterwards == SampleAgain(differs_in="rows", tables=("payments",), is_question=False, is_undone=False)
+
+
+def test_missing_work_in_a_polled_table_may_come_from_a_timer():
+    wait, _ = steps_for(app([ORDER, PAYMENT], polled=["payments"]).fault([ORDER]))
+    assert wait.expects_timer
+
+
+def test_the_runner_knows_nothing_else_of_the_oracle():
+    source = "".join(path.read_text("utf-8") for path in Path(execution.__file__).parent.rglob("*.py"))
+    assert set(re.findall(r"applications\.oracle\S*", source)) == {"applications.oracle.next_step"}
+
+
+def test_a_trial_in_another_format_is_refused_and_does_not_pass_as_empty():
+    with pytest.raises(msgspec.ValidationError, match="changes"):
+        msgspec.convert({"name": "reset", "requests": ["pay"], "changes": []}, Trial)
