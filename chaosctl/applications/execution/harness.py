@@ -129,12 +129,12 @@ class Harness:
     # Taking reference runs.
 
     async def require(self, steps: Sequence[Step], race: Race | None) -> None:
-        """Take a reference run of one step, or of two in a row, unless there is one. Raises Diverged."""
+        """Make a reference run of one step, or of two in a row, unless there is one. Raises Diverged."""
         if not self.reference.runs_of([step.name for step in steps], race):
             await self.take(steps, race)
 
     async def take(self, steps: Sequence[Step], race: Race | None) -> ObservedRun:
-        """Take one more reference run. Raises Diverged."""
+        """Make one more reference run. Raises Diverged."""
         observation = await self.observe_iteration(steps, race)
         self.add(self.redacted(steps, race, observation))
         return observation

@@ -335,7 +335,7 @@ def test_commit_needs_one_trial_that_has_happened():
         "No trial was run."
     ]
     gaps = explore(
-        SHOP.fault([], not_injected_reason="it did not come").fault([], missed="no"), covers="the commit"
+        SHOP.fault([], not_injected_reason="it did not come").fault([], not_injected_reason="no"), covers="the commit"
     ).gaps
     assert gaps[1:] == ["A trial did not happen: trial 1. The reason: it did not come."]
 
@@ -400,7 +400,7 @@ def test_table_counts_the_faults_and_races_that_have_happened():
         PAIR.race([ORDER] * 2)
         .race([ORDER, FEED], race="together")
         .race([], not_injected_reason="no")
-        .fault([], missed="no")
+        .fault([], not_injected_reason="no")
     )
     rows = explore(run, left="a").requests
     assert [(row.name, row.faults, row.races, row.left) for row in rows] == [(PAY, 1, 2, 1), (CANCEL, 0, 1, 0)]
@@ -409,7 +409,7 @@ def test_table_counts_the_faults_and_races_that_have_happened():
 def test_pass_names_each_pair_that_was_not_raced():
     run = (
         PAIR.race([], not_injected_reason="it waited")
-        .race([], race="together", missed="no")
+        .race([], race="together", not_injected_reason="no")
         .race([ORDER, FEED], race="together")
     )
     result = explore(run)
