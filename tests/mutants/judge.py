@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 
 from tests.conftest import HANG_TIMEOUT_S, HERE
 
-MODULES = [
+MODULES = [module.name for module in pkgutil.walk_packages(oracle.__path__, f"{oracle.__name__}.") if not module.ispkg]
     f"{package}.{module.name}"
     for package in ("chaosctl.applications.oracle", "chaosctl.applications.reference")
     for module in pkgutil.iter_modules([HERE.parent.joinpath(*package.split("."))])

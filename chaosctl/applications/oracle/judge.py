@@ -5,10 +5,10 @@ from typing import Literal, NamedTuple
 
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.applications.oracle.attempts import HalfDone, half_done_before_retry
-from chaosctl.applications.oracle.checks import find_anomalies
-from chaosctl.applications.oracle.endings import Case, Ending
-from chaosctl.applications.oracle.symptoms import Symptom, symptom_of
+from chaosctl.applications.oracle.rules.endings import Case, Ending
+from chaosctl.applications.oracle.rules.invariants import find_anomalies
+from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
+from chaosctl.applications.oracle.wording.symptoms import Symptom, symptom_of
 from chaosctl.applications.records.trials import (
     ReferenceRunEnded,
     RestartObserved,

@@ -10,10 +10,10 @@ The answer decides only what gets recorded. The verdict comes later, from the re
 from dataclasses import dataclass
 from typing import Literal, overload
 
-from chaosctl.applications.oracle.causes import suspect_of
-from chaosctl.applications.oracle.endings import Case
 from chaosctl.applications.oracle.judge import find_symptoms
-from chaosctl.applications.oracle.symptoms import Symptom
+from chaosctl.applications.oracle.rules.endings import Case
+from chaosctl.applications.oracle.verdict.causes import suspect_of
+from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Change, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among
 

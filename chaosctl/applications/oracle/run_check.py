@@ -4,12 +4,12 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
-from chaosctl.applications.oracle.accounting import unread_stores
-from chaosctl.applications.oracle.causes import Suspect, accept_line, suspect_of
-from chaosctl.applications.oracle.holds import not_outlasted
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.symptoms import DEADLINE_ADVICE
-from chaosctl.applications.oracle.takeovers import takeover_remarks
+from chaosctl.applications.oracle.verdict.accounting import unread_stores
+from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, suspect_of
+from chaosctl.applications.oracle.wording.holds import not_outlasted
+from chaosctl.applications.oracle.wording.symptoms import DEADLINE_ADVICE
+from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 

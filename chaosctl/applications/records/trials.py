@@ -63,7 +63,7 @@ class Change(Record, kw_only=True):
     cells: dict[str, tuple[Cell, Cell]] = {}
     """The old and the new value of each column or JSON path that differs."""
     traits: dict[str, str] = {}
-    """What the cells leave out, such as which row it is (`applications/oracle/traits.py`)."""
+    """What the cells leave out, such as which row it is (`applications/oracle/rules/traits.py`)."""
     passed: dict[str, list[Cell]] = {}
     """The values that a cell was seen to have between those two."""
     stage: int = 0

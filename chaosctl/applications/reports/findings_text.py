@@ -22,7 +22,7 @@ from pathlib import Path
 from textwrap import fill
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.applications.oracle.causes import accept_line
+from chaosctl.applications.oracle.verdict.causes import accept_line
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding, LoggedTrace
 from chaosctl.applications.records.trials import StackFrame
 from chaosctl.reports.commands import rerun_command

@@ -18,7 +18,7 @@ from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.folder import SEARCH_FILE, VERDICT_FILE, safe_join, write_json, write_text
 from chaosctl.analysis.history.files.stored_run import read_results, read_run
 from chaosctl.analysis.verdict.result import Verdict
-from chaosctl.applications.oracle.exploration import judge_exploration
+from chaosctl.applications.oracle.verdict.exploration import judge_exploration
 from chaosctl.applications.records.exploration import (
     EXPLORATION_FILE,
     ApplicationExploration,

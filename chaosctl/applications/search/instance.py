@@ -33,8 +33,8 @@ from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.applications.execution.deployment import driver_for
 from chaosctl.applications.execution.driver import QueuedTrial
 from chaosctl.applications.execution.warm_up import WarmUpCache
-from chaosctl.applications.oracle.causes import Suspect, open_suspect
 from chaosctl.applications.oracle.judge import judge_trial
+from chaosctl.applications.oracle.verdict.causes import Suspect, open_suspect
 from chaosctl.applications.records.trials import Trial, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.search.resume import mark_as_running

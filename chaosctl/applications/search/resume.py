@@ -29,8 +29,8 @@ from chaosctl.analysis.history.files.folder import (
 )
 from chaosctl.analysis.history.files.run_lookup import runs_of
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.applications.oracle.exploration import counted_trials
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
+from chaosctl.applications.oracle.verdict.exploration import counted_trials
 from chaosctl.applications.records.exploration import Search, SearchRun, read_search
 from chaosctl.applications.records.trials import KnownRequest, WarmUp
 from chaosctl.applications.search.sharing import files_in

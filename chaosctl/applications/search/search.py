@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.files.folder import safe_join
-from chaosctl.applications.oracle.causes import Suspect, group_by_cause, open_suspect
+from chaosctl.applications.oracle.verdict.causes import Suspect, group_by_cause, open_suspect
 from chaosctl.applications.plan.trials import default_plan, thorough_additions
 from chaosctl.applications.records.exploration import PlannedTrial, Search, SearchRun
 from chaosctl.applications.records.trials import KnownRequest, WarmUp, route_of

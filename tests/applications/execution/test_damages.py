@@ -17,7 +17,7 @@ import trio
 
 from chaosctl import api
 from chaosctl.applications.execution.injection import Injection
-from chaosctl.applications.oracle.accounting import Account
+from chaosctl.applications.oracle.verdict.accounting import Account
 from chaosctl.services.servers.system import load_system
 from tests.applications.execution import shop_of_all_types as shop
 from tests.applications.execution.damages import Keys, Tables

@@ -2,8 +2,8 @@
 
 import pytest
 
-from chaosctl.applications.oracle.causes import Cause, group_by_cause, suspect_of
-from chaosctl.applications.oracle.symptoms import Symptom
+from chaosctl.applications.oracle.verdict.causes import Cause, group_by_cause, suspect_of
+from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, WarmUp
 from tests.applications.oracle.recordings import CANCEL, CRASH, DELAY, PAY, RESET, SERVICES
 

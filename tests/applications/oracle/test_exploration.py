@@ -9,7 +9,7 @@ from msgspec import structs
 from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.verdict.result import Verdict
-from chaosctl.applications.oracle.exploration import judge_exploration
+from chaosctl.applications.oracle.verdict.exploration import judge_exploration
 from chaosctl.applications.records.exploration import PlannedTrial, Search, SearchRun
 from chaosctl.applications.records.trials import KnownRequest, Outage
 from chaosctl.applications.reports.findings_text import summary

@@ -3,8 +3,8 @@
 import pytest
 
 from chaosctl.analysis.verdict.result import Verdict
-from chaosctl.applications.oracle.causes import suspect_of
 from chaosctl.applications.oracle.run_check import Changes
+from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.records.trials import Answer, KnownLock
 from tests.applications.oracle.recordings import ERROR, OK, app, changed, key, new
 

@@ -10,8 +10,8 @@ import pytest
 
 from chaosctl.analysis.history.files.log_files import read_rows
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.applications.oracle.causes import group_by_cause, suspect_of
 from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.oracle.verdict.causes import group_by_cause, suspect_of
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.applications.oracle.keep import FOLDER
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from chaosctl.applications.oracle.causes import suspect_of
-from chaosctl.applications.oracle.takeovers import takeover_remarks, untested_failovers
+from chaosctl.applications.oracle.verdict.causes import suspect_of
+from chaosctl.applications.oracle.wording.takeovers import takeover_remarks, untested_failovers
 from chaosctl.applications.records.trials import Absence, KnownService
 from tests.applications.oracle.recordings import OWN_ID, app, changed, mail, new
 

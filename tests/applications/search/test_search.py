@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.applications.oracle.causes import Cause, Suspect
 from chaosctl.applications.oracle.judge import Judgement
-from chaosctl.applications.oracle.symptoms import Symptom
+from chaosctl.applications.oracle.verdict.causes import Cause, Suspect
+from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
 from chaosctl.applications.search import search

@@ -26,13 +26,13 @@ from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.liveness import decide_overdue
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
-from chaosctl.applications.oracle.accounting import Account
-from chaosctl.applications.oracle.differences import names_text
-from chaosctl.applications.oracle.findings import count_endings, findings_of
-from chaosctl.applications.oracle.holds import not_outlasted
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
-from chaosctl.applications.oracle.places import with_places
-from chaosctl.applications.oracle.takeovers import takeover_remarks, untested_failovers
+from chaosctl.applications.oracle.verdict.accounting import Account
+from chaosctl.applications.oracle.verdict.findings import count_endings, findings_of
+from chaosctl.applications.oracle.wording.differences import names_text
+from chaosctl.applications.oracle.wording.holds import not_outlasted
+from chaosctl.applications.oracle.wording.places import with_places
+from chaosctl.applications.oracle.wording.takeovers import takeover_remarks, untested_failovers
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding, Search, SearchRun, TriedRequest
 from chaosctl.applications.records.trials import KnownRequest, Trial, WarmUp, route_of
 from chaosctl.applications.reference.behavior import ReferenceBehavior

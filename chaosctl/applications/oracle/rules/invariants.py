@@ -3,9 +3,9 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
-from chaosctl.applications.oracle.differences import cell_text
-from chaosctl.applications.oracle.endings import Case, Ending
-from chaosctl.applications.oracle.traits import disturbed_traits, lost_traits
+from chaosctl.applications.oracle.rules.endings import Case, Ending
+from chaosctl.applications.oracle.rules.traits import disturbed_traits, lost_traits
+from chaosctl.applications.oracle.wording.differences import cell_text
 from chaosctl.applications.records.trials import Answer, Change, Moment
 from chaosctl.applications.reference.behavior import is_among, is_like
 from chaosctl.applications.reference.comparison import Kind, Mismatch, by_kind, cells_at

@@ -22,8 +22,8 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.applications.oracle.judge import Judgement
-from chaosctl.applications.oracle.remedies import remedy_for
-from chaosctl.applications.oracle.symptoms import Harm, Symptom, SymptomKind
+from chaosctl.applications.oracle.wording.remedies import remedy_for
+from chaosctl.applications.oracle.wording.symptoms import Harm, Symptom, SymptomKind
 from chaosctl.applications.records.trials import Trial, WarmUp, route_of
 from chaosctl.experiment.values import toml_text
 from chaosctl.services.experiment.validation.effects import MISSING_REASON

@@ -7,8 +7,8 @@ client got an error. After an answer of success, the user is asked, unless the s
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.aborts import Grade, Remains
-from chaosctl.applications.oracle.states import States
+from chaosctl.applications.oracle.rules.leftovers import Grade, Remains
+from chaosctl.applications.oracle.rules.statuses import States
 from chaosctl.applications.records.trials import Change, ReferenceRun
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
 

@@ -7,7 +7,7 @@ from zlib import crc32
 
 import msgspec
 
-from chaosctl.applications.oracle.endings import Case
+from chaosctl.applications.oracle.rules.endings import Case
 from chaosctl.applications.records.trials import TIME, Change, Moment, Store
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
 from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK, ENTRIES, ROW_REFERENCE, TOLERANCE_S, WORD

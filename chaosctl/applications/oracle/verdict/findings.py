@@ -11,9 +11,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.causes import Cause, Suspect, group_by_cause, keys_of, open_suspect, suspect_of
 from chaosctl.applications.oracle.judge import Judgement
-from chaosctl.applications.oracle.symptoms import Symptom
+from chaosctl.applications.oracle.verdict.causes import (
+    Cause,
+    Suspect,
+    group_by_cause,
+    keys_of,
+    open_suspect,
+    suspect_of,
+)
+from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.exploration import Finding, Search
 from chaosctl.applications.records.trials import WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior

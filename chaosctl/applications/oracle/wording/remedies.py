@@ -1,6 +1,6 @@
 """The usual remedy for each kind of symptom. A question has none, because it may be no bug."""
 
-from chaosctl.applications.oracle.symptoms import Symptom, SymptomKind
+from chaosctl.applications.oracle.wording.symptoms import Symptom, SymptomKind
 from chaosctl.applications.records.trials import Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.behavior import is_among
 

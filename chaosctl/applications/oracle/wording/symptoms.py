@@ -7,12 +7,12 @@ from typing import Literal, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.attempts import Between, endings_around, is_left_by_failure
-from chaosctl.applications.oracle.checks import Anomaly, Name
-from chaosctl.applications.oracle.differences import Difference, difference_at, differences_of, names_text
-from chaosctl.applications.oracle.endings import Case, Ending, Fit
-from chaosctl.applications.oracle.holds import how_held
-from chaosctl.applications.oracle.takeovers import absence_details
+from chaosctl.applications.oracle.rules.endings import Case, Ending, Fit
+from chaosctl.applications.oracle.rules.invariants import Anomaly, Name
+from chaosctl.applications.oracle.rules.partial_work import Between, endings_around, is_left_by_failure
+from chaosctl.applications.oracle.wording.differences import Difference, difference_at, differences_of, names_text
+from chaosctl.applications.oracle.wording.holds import how_held
+from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
 from chaosctl.services.requests.scenario_output import failed_assertion
 

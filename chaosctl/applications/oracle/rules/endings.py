@@ -17,9 +17,9 @@ from enum import StrEnum
 from functools import cached_property
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.states import States
-from chaosctl.applications.oracle.tolerances import Tolerances
-from chaosctl.applications.oracle.undone import Abort, Attempt, abort_in, overtaken_work
+from chaosctl.applications.oracle.rules.aborts import Abort, Attempt, abort_in, overtaken_work
+from chaosctl.applications.oracle.rules.statuses import States
+from chaosctl.applications.oracle.rules.tolerances import Tolerances
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among, is_like
 from chaosctl.applications.reference.comparison import Mismatch

@@ -16,7 +16,7 @@ from functools import reduce
 from operator import and_
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.endings import Case
+from chaosctl.applications.oracle.rules.endings import Case
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, kind_of
 from chaosctl.applications.reference.rows import Trait

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from math import fsum
 
-from chaosctl.applications.oracle.states import States, is_word, numbers_at, values_in
+from chaosctl.applications.oracle.rules.statuses import States, is_word, numbers_at, values_in
 from chaosctl.applications.records.trials import Change, Moment
 from chaosctl.applications.reference.comparison import by_kind, kind_of
 from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.endings import Case, Ending, Fit
+from chaosctl.applications.oracle.rules.endings import Case, Ending, Fit
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import is_among
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of

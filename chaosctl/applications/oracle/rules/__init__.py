@@ -1,0 +1,1 @@
+"""Did a trial end correctly? Start reading at `invariants.py`, which applies the other rules."""

@@ -1,0 +1,1 @@
+"""What do all trials of a search add up to? Start reading at `exploration.py`."""
