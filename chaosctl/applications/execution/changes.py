@@ -20,8 +20,8 @@ from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.stages import RowName, Stages
 from chaosctl.applications.records.trials import Cell, Change, Moment
 from chaosctl.applications.reference.behavior import bare_name, is_among
+from chaosctl.applications.reference.projections import LONG_STEP_S
 from chaosctl.applications.reference.rows import CALL_LABEL, NEW_ROW, Flattener, Row, Trait
-from chaosctl.applications.reference.views import LONG_STEP_S
 from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage
 from chaosctl.services.requests.application import Application
 from chaosctl.services.servers.queries import TablesQuery

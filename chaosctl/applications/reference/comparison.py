@@ -12,8 +12,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.applications.records.trials import Cell, Change, Store
+from chaosctl.applications.reference.projections import PRESENCE, Pair, View, short_step_s, views_for
 from chaosctl.applications.reference.rows import ENTRIES
-from chaosctl.applications.reference.views import PRESENCE, Pair, View, short_step_s, views_for
 
 MAX_CACHED_ROWS = 512
 """One verdict looks at each row dozens of times."""

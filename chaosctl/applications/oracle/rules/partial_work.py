@@ -17,7 +17,7 @@ from chaosctl.applications.oracle.rules.endings import Case, Ending, Fit
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import is_among
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
-from chaosctl.applications.reference.views import Step
+from chaosctl.applications.reference.projections import Step
 
 
 class Between(NamedTuple):

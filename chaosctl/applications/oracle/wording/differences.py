@@ -10,8 +10,8 @@ import msgspec
 from chaosctl.applications.oracle.rules.endings import Case
 from chaosctl.applications.records.trials import TIME, Change, Moment, Store
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
+from chaosctl.applications.reference.projections import Step, step_s
 from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK, ENTRIES, ROW_REFERENCE, TOLERANCE_S, WORD
-from chaosctl.applications.reference.views import Step, step_s
 from chaosctl.support.text import plural, shorten
 
 MAX_SHOWN_CHARS = 70
