@@ -1,7 +1,6 @@
 """Runs the unit tests of the judge of trials on a changed copy of the package, for `make mutation`."""
 
 import os
-import pkgutil
 import shutil
 import subprocess
 import sys
@@ -10,10 +9,10 @@ from tempfile import TemporaryDirectory
 
 from tests.conftest import HANG_TIMEOUT_S, HERE
 
-MODULES = [module.name for module in pkgutil.walk_packages(oracle.__path__, f"{oracle.__name__}.") if not module.ispkg]
-    f"{package}.{module.name}"
-    for package in ("chaosctl.applications.oracle", "chaosctl.applications.reference")
-    for module in pkgutil.iter_modules([HERE.parent.joinpath(*package.split("."))])
+MODULES = [
+    ".".join(file.relative_to(HERE.parent).with_suffix("").parts)
+    for package in ("oracle", "reference")
+    for file in sorted((HERE.parent / "chaosctl/applications" / package).rglob("[!_]*.py"))
 ]
 
 PYTEST = [
