@@ -76,6 +76,11 @@ class Search(msgspec.Struct, kw_only=True):
     """Both count from the first trial."""
     wall_s: float = 0.0
 
+    def mark_interrupted(self) -> None:
+        self.is_interrupted = True
+        self.why_stopped = "the search was interrupted"
+        self.why_not_repeated = "interrupted"
+
 
 class Statement(msgspec.Struct):
     """A message that decides a finding. In a race, its `sender` is the "first" or the "second" request."""

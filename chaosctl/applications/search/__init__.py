@@ -26,9 +26,11 @@ from chaosctl.applications.records.exploration import (
     PlannedTrial,
     Search,
 )
+from chaosctl.applications.search.bookkeeping import Progress
+from chaosctl.applications.search.confirmation import TRIES
 from chaosctl.applications.search.instances import Cluster, job_for
 from chaosctl.applications.search.resume import SavedSearch
-from chaosctl.applications.search.search import TRIES, Progress, Searcher
+from chaosctl.applications.search.search import Searcher
 from chaosctl.experiment.model import ExpectTable, Experiment
 from chaosctl.experiment.trial_file import trial_file
 from chaosctl.search.explore import ExploreOptions
@@ -65,14 +67,14 @@ def explore_application(
         search.expect_overrides.append(f'expect.verdict="{experiment.expect.verdict}"')  # No instance records it.
         search.resume_command, search.tests = _resume_command(file, overrides, options, results), {}
         searcher = Searcher(job, experiment, options, progress, cluster, saved=saved)
-        searcher.run(stack.enter_context(noting_signals()))
+        confirmed = searcher.run(stack.enter_context(noting_signals()))
         if (folder := saved.folder) is None:
             raise KeyboardInterrupt if search.is_interrupted else RunError("no instance has returned its recording.")
 
         saved.save(search)
         exploration = check_exploration(folder, search, experiment.expect)
         for finding in exploration.findings:
-            if trial := searcher.confirmed().get(finding.faults[0]):
+            if trial := confirmed.get(finding.faults[0]):
                 test = _test_path(finding, folder, taken=search.tests.values())
                 _write_test(test, finding, trial, file, overrides, experiment.name)
                 search.tests[trial.name] = finding.file = str(test)

@@ -10,9 +10,10 @@ import pytest
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.verdict.causes import Cause, Suspect
 from chaosctl.applications.oracle.wording.symptoms import Symptom
+from chaosctl.applications.plan import selection
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
-from chaosctl.applications.search import search
+from chaosctl.applications.search import bookkeeping, pool, schedule, search
 from chaosctl.applications.search.instance import Done, Failed, Finish, Job, Up, Waiting
 from chaosctl.applications.search.instances import Ended
 from chaosctl.applications.search.resume import changes_between
@@ -118,10 +119,10 @@ class FakeCluster:
 
 @pytest.fixture(autouse=True)
 def _fake_plan(monkeypatch):
-    monkeypatch.setattr(search, "default_plan", lambda *_: list(PLAN))
-    monkeypatch.setattr(search, "thorough_additions", lambda *_: [])
-    monkeypatch.setattr(search, "open_suspect", lambda judgement, *_: suspect_in(judgement.trial.name))
-    monkeypatch.setattr(search, "TURN_S", 0)
+    monkeypatch.setattr(selection, "default_plan", lambda *_: list(PLAN))
+    monkeypatch.setattr(selection, "thorough_additions", lambda *_: [])
+    monkeypatch.setattr(bookkeeping, "open_suspect", lambda judgement, *_: suspect_in(judgement.trial.name))
+    monkeypatch.setattr(pool, "TURN_S", 0)
 
 
 def run_search(cluster, disk, interruption=None, **options):
@@ -173,7 +174,7 @@ def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(wor
 
 
 def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
-    monkeypatch.setattr(search, "OVERTIME_S", 0)
+    monkeypatch.setattr(schedule, "OVERTIME_S", 0)
     monkeypatch.setattr(FakeInstance, "send", lambda *_: None)
     cluster, disk = FakeCluster(0), FakeDisk()
     cluster.failure_rate = 0
@@ -182,7 +183,7 @@ def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
 
 
 def test_a_long_search_ends_with_its_first_confirmed_bug_and_can_be_resumed(monkeypatch):
-    monkeypatch.setattr(search, "LAST_MINUTE", 0)
+    monkeypatch.setattr(schedule, "LAST_MINUTE", 0)
     cluster, disk = FakeCluster(0), FakeDisk()
     cluster.threads, cluster.failure_rate, cluster.wreck_rate, cluster.sharing_trial = 4, 0, 0, ""
     run_search(cluster, disk, workers=2)

@@ -1,0 +1,48 @@
+"""Applies the options of `explore` and the limits of this machine to the plan, and says what they leave out."""
+
+from collections.abc import Iterable
+
+from chaosctl.applications.plan.trials import default_plan, thorough_additions
+from chaosctl.applications.records.exploration import PlannedTrial
+from chaosctl.applications.records.trials import KnownRequest, WarmUp, route_of
+from chaosctl.experiment.suggestions import join_names
+from chaosctl.runner.portability import why_not_on_this_system
+from chaosctl.search.explore import ExploreOptions
+from chaosctl.support.errors import BadInput
+
+
+def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[PlannedTrial], list[str]]:
+    """Return the trials to run, and the report's notes on what is left out. Raises BadInput for a wrong `--only`."""
+    notes = []
+    requests = _requests_named(options.only, warm_up.requests) if options.only else warm_up.requests
+    if left_out := [each.name for each in warm_up.requests if each not in requests and not each.is_safe]:
+        notes.append(f"Requests that --only leaves out: {join_names(left_out)}.")
+    if left_out := [name for name, service in warm_up.services.items() if service.role == "left out"]:
+        notes.append(f"Services with leave_out: {join_names(left_out)}.")
+
+    plan = default_plan(warm_up, requests)
+    additions = thorough_additions(warm_up, requests, plan, options.max_occurrences)
+    if options.is_thorough:
+        plan += additions
+    elif additions:
+        notes.append(f"--thorough adds {len(additions)} trials: each kind of fault at every message.")
+
+    kinds = dict.fromkeys(trial.fault["kind"] for trial in plan)
+    for kind in kinds:
+        if why := why_not_on_this_system(kind):
+            notes.append(f"The fault {kind}, because {why}.")
+            plan = [trial for trial in plan if trial.fault["kind"] != kind]
+    return plan, notes
+
+
+def _requests_named(texts: Iterable[str], requests: list[KnownRequest]) -> list[KnownRequest]:
+    """Return what `--only` names. A whole name selects only itself, although a longer one may contain it."""
+    names = set()
+    for text in texts:
+        whole_matches = [each.name for each in requests if text in (each.name, route_of(each.name))]
+        partial_matches = [each.name for each in requests if text.lower() in each.name.lower()]
+        if not partial_matches:
+            valid = join_names([request.name for request in requests])
+            raise BadInput(f'--only: no request has "{text}" in its name. Valid: {valid}.')
+        names.update(whole_matches or partial_matches)
+    return [request for request in requests if request.name in names]

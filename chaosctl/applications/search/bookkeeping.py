@@ -1,0 +1,106 @@
+"""Keeps the record of a search in step with its workers, so that a killed search can be judged and resumed.
+
+This module translates between workers and the runs that search.json lists. `resume.py` reads and writes the files.
+"""
+
+import time
+from collections.abc import Sequence
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.folder import safe_join
+from chaosctl.applications.oracle.verdict.causes import open_suspect
+from chaosctl.applications.records.exploration import SearchRun
+from chaosctl.applications.search.instance import Done
+from chaosctl.applications.search.resume import SavedSearch
+from chaosctl.applications.search.worker import TrialResult, Worker
+from chaosctl.experiment.model import ExpectTable
+from chaosctl.support.text import printable
+
+
+class Progress(Protocol):
+    """Tells the user how far the search is."""
+
+    def show(self, text: str) -> None:
+        """Replace the status line."""
+
+    def say(self, text: str) -> None:
+        """Print a line that stays."""
+
+
+class Bookkeeper:
+    """Updates and saves the `record`, and reads back the results that it names."""
+
+    def __init__(self, saved: SavedSearch, expect: ExpectTable, progress: Progress) -> None:
+        self.saved = saved
+        self.record = saved.record
+        self.earlier = replace(saved.record)
+        """The record as an earlier command has left it. It is empty unless the search is resumed."""
+        self.record.why_not_repeated = ""  # This command tries again.
+        self._accept = expect.accept
+        self._progress = progress
+        self._start_s = time.monotonic()
+
+    def since_start_s(self) -> float:
+        """Return for how long this command has been searching, including the warm-up."""
+        return time.monotonic() - self._start_s
+
+    def remark(self, text: str) -> None:
+        """Print a remark and keep it for the report, unless it was made before."""
+        if text not in self.record.remarks:
+            self.record.remarks.append(text)
+            self._progress.say(printable(text))
+
+    def update(self, workers: Sequence[Worker]) -> None:
+        """List the runs that the report needs. The first one always stays, because the others are inside its folder."""
+        started = [worker for worker in workers if worker.folder]
+        first = [worker for worker in started if worker.folder == self.saved.folder]
+        needed = [worker for worker in started if worker.results]
+        if not needed:  # The report can still describe a warm-up.
+            needed = [worker for worker in started if worker.is_warm][-1:]
+        self.record.runs = [self._run_of(worker) for worker in dict.fromkeys(first + needed)]
+        self.record.wall_s = self.earlier.wall_s + self.since_start_s()
+
+    def save_checkpoint(self, workers: Sequence[Worker]) -> None:
+        """Save the search as interrupted, because that is true if `kill -9` makes this checkpoint the last one."""
+        self.update(workers)
+        checkpoint = replace(self.record)
+        checkpoint.mark_interrupted()
+        self.saved.save(checkpoint)
+
+    def earlier_workers(self) -> list[Worker]:
+        """Return an ended worker for each run of earlier commands, so that their results count like new ones."""
+        workers = []
+        for run in self.earlier.runs:
+            assert self.saved.folder, "a search with runs has a folder"
+            folder = safe_join(self.saved.folder, *run.path)
+            results = self._read_results(run)
+            workers.append(Worker(run.repeats, folder, results=results, is_disturbed=run.is_disturbed, has_ended=True))
+        return workers
+
+    def recorded_results(self, worker: Worker) -> list[TrialResult]:
+        """Return the results of an ended worker that its recording has, and that the oracle will count."""
+        if not (worker.results and worker.folder):
+            return []
+        return self._read_results(self._run_of(worker))
+
+    def _read_results(self, run: SearchRun) -> list[TrialResult]:
+        warm_up, judgements = self.saved.read_trials(run)
+        results = []
+        for trial in self.record.plan:
+            if judgement := judgements.get(trial.name):
+                suspect = open_suspect(judgement, warm_up, self._accept)
+                done = Done(suspect=suspect, is_serialized=judgement.trial.injection.is_serialized)
+                results.append(TrialResult(trial, done))
+        return results
+
+    def _run_of(self, worker: Worker) -> SearchRun:
+        assert worker.folder, "it has started"
+        is_first = worker.folder == self.saved.folder
+        return SearchRun(
+            path=[] if is_first else list(worker.folder.parts[-2:]),
+            repeats=worker.repeats,
+            trials=[trial.name for trial, _ in worker.results],
+            is_disturbed=worker.is_disturbed,
+        )

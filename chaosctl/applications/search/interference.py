@@ -1,0 +1,119 @@
+"""Notices when instances disturb each other, and keeps that from becoming a finding.
+
+Each instance has its own servers and data, but its programs may still use a fixed port or file. There are three signs:
+an instance reports it (`sharing.py`), a second instance does not start, or its warm-up differs from that of the first.
+The trials that may have been disturbed then wait again, and the search goes on with fewer instances.
+"""
+
+import time
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.applications.search.bookkeeping import Bookkeeper
+from chaosctl.applications.search.instance import (
+    Failed,
+    Up,
+)
+from chaosctl.applications.search.pool import WorkerPool
+from chaosctl.applications.search.schedule import Schedule
+from chaosctl.applications.search.sharing import Shares
+from chaosctl.applications.search.worker import Worker
+
+
+class InterferenceGuard:
+    """Decides what may run at the same time, and takes back the results that another instance may have spoiled."""
+
+    def __init__(self, pool: WorkerPool, schedule: Schedule, bookkeeper: Bookkeeper) -> None:
+        self._pool = pool
+        self._schedule = schedule
+        self._bookkeeper = bookkeeper
+        self._record = bookkeeper.record
+        self._can_coexist = False  # Whether two instances have been seen to work side by side.
+
+    # Prevention. An instance that is starting could take the fixed port of a program that a trial has crashed, so
+    # starts and crashes exclude each other until instances are known to coexist.
+
+    def may_crash(self) -> bool:
+        """Return whether a trial may crash a program now."""
+        is_any_starting = any(worker.has_machine and not worker.is_warm for worker in self._pool.active())
+        return self._can_coexist or not is_any_starting
+
+    def may_start(self, *, repeats: bool) -> bool:
+        """Return whether a new instance may start beside those that are present."""
+        others = self._pool.present()
+        if not others:
+            return True
+        if self._record.shared_file:
+            if repeats or any(worker.repeats for worker in others):  # Suspects are repeated alone then.
+                return False
+            if not self._schedule.basis:  # Only a whole warm-up shows whether the file is also read.
+                return False
+        if self._can_coexist:
+            return True
+        are_all_up = all(worker.up for worker in self._pool.active())
+        is_any_crashing = any(worker.trial and worker.trial.fault["kind"] == "crash" for worker in others)
+        return are_all_up and not is_any_crashing
+
+    # The three signs.
+
+    def note_sharing(self, shares: Shares) -> None:
+        """React to a shared file or port. A file that is only written casts doubt only on repeated suspects."""
+        since_s = time.monotonic() - shares.within_s
+        self._record.shared_file = self._record.shared_file or shares.file
+        if shares.why_not_twice:
+            self._scale_down(self._pool.workers, since_s, shares.why_not_twice)
+        else:
+            repeaters = [worker for worker in self._pool.workers if worker.repeats]
+            self._take_back_results(repeaters, since_s)
+
+    def note_failed_start(self, worker: Worker, failure: Failed) -> None:
+        self._reject(worker, f"another one did not start: {failure.first_line}")
+
+    def admit_workers_like(self, first: Up) -> None:
+        """Let the workers take trials whose warm-up is over, and matches the one from which the plan was made."""
+        for worker in self._pool.active():
+            if worker.is_warm or not worker.up:
+                continue
+            if worker.ran_concurrently and not worker.up.is_like(first):
+                self._reject(worker, "another one does not work like the first, as with a fixed port")
+                return
+            worker.is_warm = worker.up.warm_up is not None
+            if sum(each.is_warm for each in self._pool.active()) > 1:
+                self._can_coexist = True
+
+    # The response.
+
+    def _reject(self, worker: Worker, why: str) -> None:
+        """Give up a worker that did not warm up. Unless instances are known to coexist, it may have disturbed all."""
+        affected = [worker] if self._can_coexist else self._pool.workers
+        self._scale_down(affected, worker.since_s, why)
+
+    def _scale_down(self, affected: list[Worker], since_s: float, why: str) -> None:
+        """Go on with the workers that remain, or with one, because these may have been disturbed since that time."""
+        self._take_back_results(affected, since_s)
+
+        basis = self._schedule.basis
+        is_plan_in_doubt = basis is not None and basis.ended_s >= since_s
+        is_plan_in_use = bool(self._pool.active() or self._pool.results())
+        if is_plan_in_doubt and not is_plan_in_use:
+            self._schedule.discard_plan()
+
+        remaining_count = max(1, len(self._pool.active(repeats=False)))
+        if remaining_count < self._pool.max_workers:
+            self._pool.max_workers = remaining_count
+            verb = "went on" if self._record.workers > remaining_count else "ran"
+            self._bookkeeper.remark(f"Only {count_text(remaining_count, 'instance')} of the application {verb}: {why}.")
+
+    def _take_back_results(self, workers: list[Worker], since_s: float) -> None:
+        """End those of these workers that ran concurrently with another, and drop their results since that time."""
+        for worker in workers:
+            if not worker.ran_concurrently:
+                continue
+            doubtful = {name for name, time_s in worker.result_times_s.items() if time_s >= since_s}
+            if worker.has_ended and not doubtful:
+                continue
+            worker.is_disturbed = True
+            worker.results = [result for result in worker.results if result.trial.name not in doubtful]
+            if worker.has_ended:
+                worker.results = self._bookkeeper.recorded_results(worker)
+            else:
+                worker.dismiss(is_urgent=True)

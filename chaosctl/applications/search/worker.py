@@ -1,0 +1,89 @@
+"""What the search knows about one instance of the application.
+
+The name is that of `--workers`. It has nothing to do with the background workers of an application.
+"""
+
+import time
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from chaosctl.applications.records.exploration import PlannedTrial
+from chaosctl.applications.search.instance import Done, Failed, Finish, Try, Up
+from chaosctl.applications.search.instances import Instance
+
+
+class TrialResult(NamedTuple):
+    """A trial of the plan, and what its instance has reported about it."""
+
+    trial: PlannedTrial
+    done: Done
+
+
+@dataclass(eq=False)
+class Worker:
+    """An instance, as its reports describe it. It starts, warms up, runs trials, is dismissed, and ends."""
+
+    repeats: bool
+    """Whether it repeats suspects, instead of running the trials of the plan."""
+    instance: Instance = field(init=False)
+    """A worker of an earlier command, which `--resume` has read back, has none."""
+    folder: Path | None = None
+    activity: str | None = None
+    """What it is doing, or None while it waits for a machine of the cluster."""
+    since_s: float = field(default_factory=time.monotonic)
+    """When it was started, or got its latest trial."""
+
+    up: Up | None = None
+    has_cache: bool = False
+    is_warm: bool = False
+    """Whether its warm-up is over, and matched the one from which the plan was made."""
+
+    trial: PlannedTrial | None = None
+    """The trial that it is running."""
+    results: list[TrialResult] = field(default_factory=list)
+    result_times_s: dict[str, float] = field(default_factory=dict)
+    """When each result arrived, by the name of its trial."""
+
+    ran_concurrently: bool = False
+    is_disturbed: bool = False
+    """Whether another instance may have interfered with it, so that its further results do not count."""
+    is_leaving: bool = False
+    has_ended: bool = False
+    failure: Failed | None = None
+
+    @property
+    def has_machine(self) -> bool:
+        return self.activity is not None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it is ready for a trial."""
+        return self.is_warm and not self.trial
+
+    def give(self, trial: PlannedTrial, order: Try) -> None:
+        """Send the order that runs this trial."""
+        self.trial = trial
+        self.since_s = time.monotonic()
+        self.activity = ""
+        self.instance.send(order)
+
+    def note_done(self, done: Done) -> TrialResult:
+        """Store and return the result of its trial."""
+        assert self.trial, "only a trial has a result"
+        result = TrialResult(self.trial, done)
+        self.results.append(result)
+        self.result_times_s[self.trial.name] = time.monotonic()
+        self.trial = None
+        self.activity = ""
+        if done.is_broken:  # The application has not recovered, so the instance ends by itself.
+            self.is_leaving = True
+        return result
+
+    def dismiss(self, *, is_urgent: bool = False) -> None:
+        """Let it finish its run. During the warm-up it takes no such order, so it is interrupted instead."""
+        self.is_leaving = True
+        if self.is_warm and not is_urgent:
+            self.instance.send(Finish())
+        else:
+            self.instance.interrupt()
