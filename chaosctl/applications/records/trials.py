@@ -292,8 +292,11 @@ class WarmUp(Record, kw_only=True):
         return [f"{request.name} with status {request.status}" for request in self.requests if not request.is_safe]
 
     @property
-    def needs_last_readings(self) -> bool:
-        """Whether the end of a run may show what no trial does: a server that no program ever uses."""
+    def has_unused_server(self) -> bool:
+        """Whether no program has connected to some server yet.
+
+        If that stays so, the faults of that server have tested nothing, which only the end of a run reports.
+        """
         servers = {name for name, service in self.services.items() if service.role == "server"}
         return bool(servers - {dest for _, dest in self.links})
 

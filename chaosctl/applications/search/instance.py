@@ -70,8 +70,8 @@ MIN_TRIAL_LIMIT_S = 300.0
 MAX_WAITS_PER_TRIAL = 20
 """A trial hangs if it takes so many times the longest wait of its file. The pulse stops then."""
 
-LAST_READINGS_S = 20.0
-"""After an interruption, trials that count only with the last readings get this long for them."""
+FINISH_TIMEOUT_S = 20.0
+"""An interrupted run with an unused server gets this long to finish, because only its end reports that server."""
 
 END_TIMEOUT_S = 40.0
 """An interrupted run that has not ended by then is killed. Its supervisor cleans up."""
@@ -110,7 +110,7 @@ class Learn(msgspec.Struct, frozen=True, tag=True):
 
 
 class Finish(msgspec.Struct, frozen=True, tag=True):
-    """Order: take the last readings, and end."""
+    """Order: end the run in order, with its checks."""
 
 
 class Started(msgspec.Struct, frozen=True, tag=True):
@@ -241,7 +241,7 @@ class _Link:
         self._sending = threading.Lock()
         self._sharing: SharingWatcher | None = None
         self._due_s = math.inf  # When its current step must be over.
-        self._owes_last_readings = False
+        self._must_finish = False  # Whether its trials count only if the run ends in order.
 
     def prepare(self, plan: Plan, *, is_alone: bool) -> None:
         """Call it before the programs start."""
@@ -284,9 +284,9 @@ class _Link:
                     self._orders.put(order)
         if _has_stopped_child():
             signal_tree(os.getpid(), signal.SIGCONT)
-        elif self._owes_last_readings:
+        elif self._must_finish:
             self._orders.put(Finish())
-            time.sleep(LAST_READINGS_S)
+            time.sleep(FINISH_TIMEOUT_S)
         os.kill(os.getpid(), signal.SIGTERM)
         time.sleep(END_TIMEOUT_S)
         os.kill(os.getpid(), signal.SIGKILL)
@@ -328,7 +328,7 @@ class _Link:
         assert self._warm_up, "trials follow the warm-up"
         judgement = judge_trial(trial, reference)
         suspect = open_suspect(judgement, self._warm_up, self._conductor.plan.experiment.expect.accept)
-        self._owes_last_readings = self._warm_up.needs_last_readings
+        self._must_finish = self._warm_up.has_unused_server
         self._conductor.journal.recorder.flush()  # From now on, the trial survives a kill.
         self._report_sharing(must_scan=is_broken)
         self.send(

@@ -179,7 +179,7 @@ class WorkerPool:
         reported_count = len(worker.results)
         warm_up = worker.up.warm_up if worker.up else None
         # With an unused server, passed trials count only if the run has finished, which only the recording shows.
-        if ended.failure or (warm_up and warm_up.needs_last_readings):
+        if ended.failure or (warm_up and warm_up.has_unused_server):
             worker.results = self._bookkeeper.recorded_results(worker)
 
         if worker.is_disturbed:  # The search itself has ended it.

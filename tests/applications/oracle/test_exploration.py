@@ -225,7 +225,7 @@ def explore_killed(run, counted=None):
     return judge_exploration(search, [stored], ExpectTable())
 
 
-def test_killed_run_keeps_its_trials_unless_they_need_its_last_readings():
+def test_killed_run_keeps_its_trials_unless_a_server_may_be_unused():
     def connected(run):
         return replace(
             run, warm_up=structs.replace(run.warm_up, links=[("api", name) for name in run.warm_up.services])

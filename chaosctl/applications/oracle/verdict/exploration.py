@@ -99,10 +99,11 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
 def counted_trials(entry: SearchRun, run: StoredRun, warm_up: WarmUp, recorded: list[Judgement]) -> list[Judgement]:
     """Return the trials of a run that need not run again. A run that was cut short keeps them too.
 
-    But if it lacks last readings that it needs, it must not add to a pass, and keeps only what it has found.
+    But only the end of a run reports a server that no program has used. If the warm-up had such a server, a run that
+    was cut short must not add to a pass, and keeps only what it has found.
     """
     taken = [each for each in recorded if entry.trials is None or each.trial.name in entry.trials]
-    if not warm_up.needs_last_readings or (_has_finished(run) and not entry.is_disturbed):
+    if not warm_up.has_unused_server or (_has_finished(run) and not entry.is_disturbed):
         return taken
     suspects = {each.trial.name for each in taken if each.symptom and not each.symptom.is_question}
     return [each for each in taken if each.trial.name in suspects]
