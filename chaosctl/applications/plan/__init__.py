@@ -1,1 +1,14 @@
-"""Chooses the trials of a search from the recorded warm-up. Start reading at `trials.py`."""
+"""Chooses the trials of a search: which fault to inject at which message of which request, and in what order.
+
+The input is the `WarmUp`, which lists the messages that each request causes without faults. The output is a list of
+`PlannedTrial`, each with an entry for `[[faults]]`. If an order commits a row and then publishes a job, for example,
+one trial loses the answer to that COMMIT, and another crashes the program between the two steps.
+
+Nothing here touches a running program, so the same warm-up always gives the same plan.
+
+    trials.py       the whole plan and its order; start here
+    requests.py     the faults and races that are possible for one request
+    races.py        where to hold a request so that a second one most likely does harm
+    holds.py        the messages that are held until a timer of the application fires
+    selection.py    applies `--only` and `--thorough`; the search calls this module
+"""

@@ -24,7 +24,8 @@ class LongHold(NamedTuple):
 def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHold]:
     """Return one hold for each kind of call, in the request that does most."""
     holds: dict[object, LongHold] = {}
-    for request in sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each)))):
+    busiest_first = sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each))))
+    for request in busiest_first:
         links = {(each.message.source, each.message.dest) for each in holds.values()}
         calls = *_calls(request, warm_up, links), *_after_prepare(request, warm_up)[:1]
         for hold in (*_under_lock(request, warm_up), *calls, *_inserts(request, warm_up)):
@@ -34,11 +35,20 @@ def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHo
     return list(holds.values())
 
 
+def is_commit(message: UsualMessage) -> bool:
+    """Return whether a message asks for a lasting change, as opposed to confirming or delivering one."""
+    return message.commits and not (message.is_answer or message.is_delivery)
+
+
 def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, str]]) -> Iterator[LongHold]:
-    """Yield the calls between programs. A caller that only passes a request on has little to compensate."""
+    """Yield a hold of each call between programs.
+
+    A caller that only passes a request on has little to compensate, so it gets a hold only on a link that has none.
+    """
     commits = _commits(request)
     for call in commits:
-        if warm_up.role_of(call.source) not in ("api", "worker") or warm_up.role_of(call.dest) != "api" or call.nth > 1:
+        is_between_programs = warm_up.role_of(call.source) in ("api", "worker") and warm_up.role_of(call.dest) == "api"
+        if not is_between_programs or call.nth > 1:
             continue
         steps = [each for each in commits if each.source == call.source]
         remote = [each for each in steps if warm_up.role_of(each.dest) != "server"]
@@ -50,17 +60,24 @@ def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, 
 
 def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
     """Return the step after each prepared branch, if something runs in the background that may be a recovery."""
-    steps = pairwise(_commits(request) if warm_up.polls else ())
+    if not warm_up.polls:
+        return []
+    steps = pairwise(_commits(request))
     return [LongHold(request, after, "recovery") for before, after in steps if before.is_prepare]
 
 
 def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
-    """The second request must want the same lock. One that is idempotent may do no harm to its own repetition."""
+    """Yield races that hold each write under a lock until that lock expires.
+
+    The second request must want the same lock, as a repetition does. But a repetition may do no harm, so another
+    request with that lock is tried too, or else another user if the request is idempotent.
+    """
     if not request.lock:
         return
     rivals = [name for name in _neighbours(request, warm_up) if request.lock.name in warm_up.request(name).writes]
     guarded = list(map(str, request.lock.guarded))
-    for write in (each for each in request.messages if str(each) in guarded):
+    guarded_writes = [each for each in request.messages if str(each) in guarded]
+    for write in guarded_writes:
         yield LongHold(request, write, "lock-expiry", "twice")
         if rivals:
             yield LongHold(request, write, "lock-expiry", "together", rivals[0])
@@ -69,8 +86,13 @@ def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
 
 
 def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
-    """Yield the commit of each insert into a polled table. Two users hardly wait for each other's rows."""
-    polled = set(warm_up.polled if request.is_async else ())
+    """Yield a hold of the commit of each insert into a polled table, until a later row has been polled.
+
+    That row comes from another user, because two users rarely wait for each other's locks.
+    """
+    if not request.is_async:
+        return
+    polled = set(warm_up.polled)
     inserts = {each.exchange for each in request.messages if "INSERT " in each.label and polled & set(each.writes)}
     for commit in _commits(request):
         program = warm_up.services.get(commit.source)
@@ -86,4 +108,4 @@ def _neighbours(request: KnownRequest, warm_up: WarmUp) -> list[str]:
 
 
 def _commits(request: KnownRequest) -> list[UsualMessage]:
-    return [each for each in request.messages if each.commits and not (each.is_answer or each.is_delivery)]
+    return [each for each in request.messages if is_commit(each)]

@@ -1,7 +1,7 @@
 """The two files that `explore` adds to the first run of an application. Times are in seconds.
 
     search.json     what was planned, and which runs took part. It is saved after each trial.
-    explore.json    the verdict, which follows from search.json and those runs (`trials/exploration.py`)
+    explore.json    the verdict, which the oracle derives from search.json and those runs
 
 Each *instance* of the application is a run of its own. The folders of the others are inside that of the first.
 """
@@ -16,6 +16,7 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.request_flow import RequestFlow
 from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import StackTrace
+from chaosctl.support.errors import ExitCode
 
 EXPLORATION_FILE = "explore.json"
 
@@ -27,8 +28,9 @@ class PlannedTrial(msgspec.Struct, kw_only=True, omit_defaults=True):
     fault: dict[str, Any]
     """Its entry in `[[faults]]`."""
     covers: str = ""
-    """The commit or the race that it tests. A pass needs one trial of each. Other trials may be missed."""
+    """The commit or the race that it tests. A pass needs one injected trial of each, but none of the other trials."""
     is_long: bool = False
+    """Whether it is an outage, which takes much longer than other trials."""
     fallback: "PlannedTrial | None" = None
     """Takes its place if the two requests of a race share a connection."""
 
@@ -37,11 +39,11 @@ class SearchRun(msgspec.Struct, kw_only=True):
     """One instance of the application."""
 
     path: list[str]
-    """From the folder of search.json."""
+    """The parts of the path of its run, from the folder of search.json."""
     repeats: bool = False
     """Whether it only repeats the trials that went wrong in the others."""
     trials: list[str] | None = None
-    """Those whose result the search has taken. None stands for all in the recording."""
+    """The trials whose results count. None stands for all in the recording."""
     is_disturbed: bool = False
     """Whether another instance may have interfered with it after those trials."""
 
@@ -59,11 +61,12 @@ class Search(msgspec.Struct, kw_only=True):
     why_stopped: str = ""
     """Why trials of the plan were left, if any were."""
     why_not_repeated: str = ""
+    """Why suspects were not repeated on new servers, if any were left."""
     is_interrupted: bool = False
     resume_command: str = ""
     """Empty if no trial and no suspect is left."""
     shared_file: str = ""
-    """One that several instances may have written."""
+    """A file that several instances may have written."""
     notes: list[str] = []
     """What the plan leaves out by design."""
     remarks: list[str] = []
@@ -73,7 +76,7 @@ class Search(msgspec.Struct, kw_only=True):
     """The largest number of instances that took trials at the same time."""
     first_suspect_s: float | None = None
     search_s: float = 0.0
-    """Both count from the first trial."""
+    """Like `first_suspect_s`, it counts from the first trial."""
     wall_s: float = 0.0
 
     def mark_interrupted(self) -> None:
@@ -143,7 +146,7 @@ class TriedRequest(msgspec.Struct, kw_only=True):
     faults: int = 0
     races: int = 0
     left: int = 0
-    """Those of the plan that did not run."""
+    """The number of its planned trials that did not run."""
 
 
 class ApplicationExploration(msgspec.Struct, kw_only=True):
@@ -165,9 +168,9 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     not_tried: dict[str, list[str]] = {}
     """The other trials of the plan, by a reason such as "did not run, because --time was over"."""
     resume_command: str = ""
-    """Goes on with a search that was cut short."""
+    """The command that continues a search that was cut short."""
     endings: dict[str, int] = {}
-    """How many of those whose changes were compared are "done", "undone", "neither" or, if any, "unclear"."""
+    """How many trials whose changes were compared are "done", "undone", "neither" or, if any, "unclear"."""
     findings: list[Finding]
     accepted: list[str]
     """The findings that `[expect.accept]` has, each with its reason."""
@@ -186,9 +189,13 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     wall_s: float
     """The real time that the whole command took."""
 
+    @property
+    def is_as_expected(self) -> bool:
+        return self.exit_code == ExitCode.PASSED
+
     def __bool__(self) -> bool:
         """Whether it was as expected, so that `assert explore(...)` cannot hide a failure."""
-        return self.exit_code == 0
+        return self.is_as_expected
 
 
 def read_exploration(folder: Path) -> ApplicationExploration | None:

@@ -68,16 +68,20 @@ def stack_traces(log: Iterable[str], service: str) -> list[StackTrace]:
     raised = [*map(_joined, _python_chains(lines)), *_node_errors(lines)]
     traces: dict[tuple[StackFrame, ...], StackTrace] = {}
     for each in sorted(raised, key=lambda each: not each.is_lost_connection):
-        if frames := tuple(dict.fromkeys(_own(reversed(each.frames))))[:MAX_FRAMES]:
+        own_frames = _own_frames(reversed(each.frames))
+        frames = tuple(dict.fromkeys(own_frames))[:MAX_FRAMES]  # A recursion repeats its frames.
+        if frames and frames not in traces:
             words = _WORDS_BEFORE_VALUES.match(each.error[:MAX_TEXT_CHARS])
-            traces.setdefault(frames, StackTrace(service, words[0] if words else "", frames))
+            traces[frames] = StackTrace(service, words[0] if words else "", frames)
     return list(traces.values())
 
 
 def _unquoted(entry: str) -> list[str]:
     """Return the lines of the strings in an entry of JSON or logfmt, if those may be a trace. Otherwise, the entry."""
+    if "\\n" not in entry:
+        return [entry]
     lines = []
-    for string in _JSON_STRING.findall(entry) if "\\n" in entry else ():
+    for string in _JSON_STRING.findall(entry):
         if "\\n  " in string:
             with suppress(ValueError):
                 lines += json.loads(string).encode(errors="replace").decode().splitlines()
@@ -88,7 +92,8 @@ def _python_chains(lines: list[str]) -> list[list[_Raised]]:
     """Return the exceptions that were printed together. Each line may have a prefix, as in an exception group."""
     chains: list[list[_Raised]] = []
     current: _Raised | None = None
-    link, margin = "", 0
+    link = ""  # The sentence that ties the next exception to the one above.
+    margin = 0  # The width of the prefix.
     for line in lines:
         if "Traceback (most recent call last)" in line:
             if not (link and chains):
@@ -102,7 +107,7 @@ def _python_chains(lines: list[str]) -> list[list[_Raised]]:
             margin = max(0, found.start() - 2)
         elif current and current.frames:
             last, text = current.frames[-1], line[margin:]
-            if text[:1].strip():
+            if text[:1].strip():  # The first line that is not indented names the error.
                 current.error, current = text, None
             elif text.startswith("    ") and not last.code:
                 current.frames[-1] = StackFrame(last.file, last.line, last.function, text.strip()[:MAX_TEXT_CHARS])
@@ -114,18 +119,23 @@ def _joined(chain: list[_Raised]) -> _Raised:
 
     That is neither always the first, such as the KeyError of a cache, nor the last, such as a ROLLBACK that failed too.
     """
-    unwrapped = [position for position, each in enumerate(chain) if not each.wraps_last] or [0]
-    start = next((position for position, each in enumerate(chain) if each.is_lost_connection), unwrapped[-1])
+    lost_connections = [position for position, each in enumerate(chain) if each.is_lost_connection]
+    unwrapped = [position for position, each in enumerate(chain) if not each.wraps_last]
+    start = lost_connections[0] if lost_connections else max(unwrapped, default=0)
     frames = chain[start].frames
-    for later in chain[start + 1 :] if frames else ():
-        functions = [(frame.file, frame.function) for frame in later.frames]
+    if not frames:
+        return _Raised(chain[start].error)
+    for later in chain[start + 1 :]:
+        # A trace begins at the function that caught it. The later trace has the callers of that function.
         catcher = frames[0].file, frames[0].function
-        end = max((position for position, each in enumerate(functions) if each == catcher), default=len(functions))
+        matches = [position for position, frame in enumerate(later.frames) if (frame.file, frame.function) == catcher]
+        end = max(matches, default=len(later.frames))
         frames = (later.frames[:end] + frames)[-MAX_DEPTH:]
     return _Raised(chain[start].error, frames)
 
 
 def _node_errors(lines: list[str]) -> list[_Raised]:
+    """Return an error for each block of frames, named by the nearest line above it that looks like an error."""
     errors: list[_Raised] = []
     above: list[str] = []  # The lines since the last frame.
     for line in lines:
@@ -141,7 +151,8 @@ def _node_errors(lines: list[str]) -> list[_Raised]:
     return errors
 
 
-def _own(frames: Iterable[StackFrame]) -> Iterator[StackFrame]:
+def _own_frames(frames: Iterable[StackFrame]) -> Iterator[StackFrame]:
+    """Yield the frames that belong neither to the language nor to a known library."""
     for frame in frames:
         if installed := _INSTALLED.match(frame.file):
             if not LIBRARIES.fullmatch(installed[2]):

@@ -1,1 +1,12 @@
-"""Shows the findings of a search in the terminal, on a page and in CI."""
+"""Shows what a search has found: in the terminal, on an HTML page and in CI.
+
+The input is the `ApplicationExploration` of explore.json, in which the oracle has already decided and worded each
+finding. These modules arrange it, and add a diagram of the trial's messages from the recording. Names and log lines
+come from the application, so they pass through `printable` before they reach a terminal.
+
+    findings_text.py    the report in the terminal, whose sentences the other formats reuse; start here
+    findings.html.j2    the page
+    ci.py               JUnit's test cases, and GitHub's annotations and summary
+    result.py           offers these formats to `chaosctl report`
+    first_trial.py      chooses the trial to draw for a single run, such as a regression test
+"""

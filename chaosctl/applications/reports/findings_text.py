@@ -1,7 +1,7 @@
 """Render what `chaosctl explore` found in an application, such as a shop with an API, a database and a worker.
 
 `explore` repeats each request with faults and races at its messages. A finding is one bug: a symptom, the faults that
-caused it, and an experiment file that repeats it. This reference run is shortened:
+caused it, and an experiment file that repeats it. This example is shortened:
 
     ✗ FAIL  shop-dual-write  (expected pass)
       "order" happened without "payment".
@@ -30,7 +30,6 @@ from chaosctl.reports.searches import Headline, search_headline
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import Symbols
-from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 
 # The text lists only this many of each. explore.json has them all.
@@ -49,17 +48,9 @@ def render(
     """Return the report, wrapped to about `width` columns. `folder` holds explore.json."""
     lines = [str(headline(exploration, symbols)), *_wrap_indented(summary(exploration), width)]
     for finding in exploration.findings:
-        diagram = diagram_of_request(finding.flow_in(folder))
-        lines += ["", f"{symbols.verdicts[finding.verdict]} {printable(finding.title)}"]
-        # The messages below are those of the first fault. `explanation` lists the other faults.
-        lines += _wrap_indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
-        lines += ["", *_table(finding.rows)] if finding.rows else []
-        lines += ["", *(f"  {line}" for line in diagram_lines(diagram, symbols, width - 2)), ""]
-        lines += _wrap_indented(where_to_look(finding), width, hang=8)
-        lines += _wrap_indented(explanation(finding), width)
-        lines += [f"  {heading}: {printable(line, MAX_COPIED_CHARS)}" for heading, line in lines_to_copy(finding)]
-
-    lines += ["", *_table(tried_rows(exploration))] if exploration.requests else []
+        lines += ["", *_finding_lines(finding, folder, symbols, width)]
+    if exploration.requests:
+        lines += ["", *_table(tried_rows(exploration))]
     for heading, sentences in sections(exploration, show_all=show_all):
         lines += ["", heading, *_wrap_indented(sentences, width)]
     if exploration.resume_command:
@@ -69,7 +60,7 @@ def render(
 
 def headline(exploration: ApplicationExploration, symbols: Symbols) -> Headline:
     expected = printable(exploration.expected)
-    is_expected = exploration.exit_code == ExitCode.PASSED
+    is_expected = exploration.is_as_expected
     return search_headline(exploration.verdict, exploration.experiment, expected, symbols, is_expected=is_expected)
 
 
@@ -102,9 +93,11 @@ def where_to_look(finding: Finding) -> Iterator[str]:
         yield f"  {each.sender} -> {each.receiver}: {each.text}" + (f"  [{each.note}]" if each.note else "")
     for trace in finding.stacks:
         yield trace_heading(trace)
+        # If there are too many frames, those of installed packages are dropped first. The rest keep their order.
         shown = sorted(trace.frames, key=lambda frame: frame.is_installed)[:MAX_FRAMES]
         for frame in sorted(shown, key=trace.frames.index):
-            function, code = frame.function and f" in {frame.function}", frame.code and f": {frame.code}"
+            function = f" in {frame.function}" if frame.function else ""
+            code = f": {frame.code}" if frame.code else ""
             yield f"  {place_of(frame)}{function}{code}"
         if left_out := len(trace.frames) - len(shown):
             yield f"  {left_out} more in explore.json"
@@ -164,11 +157,27 @@ def sections(exploration: ApplicationExploration, *, show_all: bool) -> list[tup
     return [(heading, sentences) for heading, sentences in everything if sentences]
 
 
+def _finding_lines(finding: Finding, folder: Path, symbols: Symbols, width: int) -> list[str]:
+    lines = [f"{symbols.verdicts[finding.verdict]} {printable(finding.title)}"]
+    if finding.faults:  # The messages below are those of the first fault. `explanation` lists the other faults.
+        lines += _wrap_indented([f"Fault: {finding.faults[0]}"], width)
+    if finding.rows:
+        lines += ["", *_table(finding.rows)]
+    diagram = diagram_of_request(finding.flow_in(folder))
+    lines += ["", *(f"  {line}" for line in diagram_lines(diagram, symbols, width - 2)), ""]
+    lines += _wrap_indented(where_to_look(finding), width, hang=8)
+    lines += _wrap_indented(explanation(finding), width)
+    lines += [f"  {heading}: {printable(line, MAX_COPIED_CHARS)}" for heading, line in lines_to_copy(finding)]
+    return lines
+
+
 def _other_trials(exploration: ApplicationExploration) -> Iterator[str]:
-    """Account for each trial of the plan that was not tried."""
+    """Yield sentences that account for each trial of the plan that was not tried, the commonest reason first."""
     reasons = sorted(exploration.not_tried.items(), key=lambda item: -len(item[1]))
-    sentences = (f"{count_text(len(names), 'trial')} {reason}." for reason, names in reasons[:MAX_REASONS])
-    yield from (sentence for sentence in sentences if sentence not in exploration.why)
+    for reason, names in reasons[:MAX_REASONS]:
+        sentence = f"{count_text(len(names), 'trial')} {reason}."
+        if sentence not in exploration.why:
+            yield sentence
     if rest := sum(len(names) for _, names in reasons[MAX_REASONS:]):
         yield f"{count_text(rest, 'trial')} had other reasons: see not_tried in explore.json."
 

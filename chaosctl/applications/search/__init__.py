@@ -1,8 +1,19 @@
-"""Explores an application in three steps, of which only the middle one touches a running program.
+"""Runs `chaosctl explore` for an application, in three steps. Only the middle one touches a running program.
 
-plan    the warm-up -> a list of trials               `plan.py`
-run     instances take trials, and record them        `search.py`, `instances.py`, `resume.py`, `applications/execution/`
-judge   the recordings -> findings and a verdict      `applications/oracle/`
+    plan    the warm-up -> a list of trials               `applications/plan/`
+    run     instances take trials, and record them        this package, and `applications/execution/` in each instance
+    judge   the recordings -> findings and a verdict      `applications/oracle/`
+
+A trial needs an idle application and mostly waits, so a search runs several *instances* at once. Each is a process with
+a whole application, including its own servers, ports and data. After `explore_application` below, read:
+
+    search.py       the loop that directs the instances, and the list of its parts
+    worker.py       what that loop knows about one instance
+    instance.py     the process of an instance, with the orders that it takes and the reports that it sends
+    instances.py    starts that process here or on a Dask cluster, and notices if it freezes
+    sharing.py      finds the files and ports that two instances would share
+    capacity.py     tells whether this machine has room for another instance
+    resume.py       saves the search, and reads it back for `--resume`
 """
 
 import os
@@ -36,7 +47,7 @@ from chaosctl.experiment.trial_file import trial_file
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support import masking
 from chaosctl.support.error_messages import converting_errors
-from chaosctl.support.errors import ExitCode, RunError, require_real_processes
+from chaosctl.support.errors import RunError, require_real_processes
 from chaosctl.support.text import safe_name, shell_argument
 
 
@@ -59,13 +70,16 @@ def explore_application(
             cluster.require_files(job)
         else:
             require_real_processes()
+
         saved = stack.enter_context(closing(SavedSearch(file, experiment, options)))
         if options.resumes and not saved.open_newest(results):
             progress.say("No earlier search has come as far as its plan, so a new one begins.")
         search = saved.record
         search.expect_overrides = masking.mask([each for each in overrides if each.startswith("expect.")])
         search.expect_overrides.append(f'expect.verdict="{experiment.expect.verdict}"')  # No instance records it.
-        search.resume_command, search.tests = _resume_command(file, overrides, options, results), {}
+        search.resume_command = _resume_command(file, overrides, options, results)
+        search.tests = {}
+
         searcher = Searcher(job, experiment, options, progress, cluster, saved=saved)
         confirmed = searcher.run(stack.enter_context(noting_signals()))
         if (folder := saved.folder) is None:
@@ -99,7 +113,7 @@ def save_exploration(exploration: ApplicationExploration) -> None:
         verdict or VerdictDocument(verdict=Verdict.UNKNOWN),  # That instance may have been killed.
         verdict=Verdict(exploration.verdict),
         expected=Verdict(exploration.expected),
-        as_expected=exploration.exit_code == ExitCode.PASSED,
+        as_expected=exploration.is_as_expected,
         exit_code=exploration.exit_code,
         why=exploration.why,
         reasons=exploration.gaps,
@@ -109,15 +123,20 @@ def save_exploration(exploration: ApplicationExploration) -> None:
 
 @contextmanager
 def noting_signals() -> Iterator[threading.Event]:
-    """Turn Ctrl-C and SIGTERM into an event. An exception could lose a report, and a second one all suspects."""
+    """Turn Ctrl-C and SIGTERM into an event.
+
+    An exception could strike while a report is being handled, and a second one before the suspects are saved.
+    """
     event = threading.Event()
 
     def note(_number: int, _frame: object) -> None:
         if not event.is_set():  # A second signal may come while the first holds the event's lock.
             event.set()
 
-    numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
-    previous_handlers = {number: signal.signal(number, note) for number in numbers}
+    previous_handlers = {}
+    if threading.current_thread() is threading.main_thread():  # No other thread may set a handler.
+        for number in (signal.SIGINT, signal.SIGTERM):
+            previous_handlers[number] = signal.signal(number, note)
     try:
         yield event
     finally:
@@ -127,23 +146,29 @@ def noting_signals() -> Iterator[threading.Event]:
 
 def _resume_command(file: Path, overrides: Sequence[str], options: ExploreOptions, results: Path) -> str:
     """Return the command that runs the rest of this search, without its limits."""
-    words: list[object] = ["chaosctl", "explore", file, "--resume", *["--thorough"] * options.is_thorough]
-    values = [
-        *(("--only", text) for text in options.only),
-        *(("--set", override) for override in masking.mask(list(overrides))),
-        ("--occurrences", options.max_occurrences != ExploreOptions.max_occurrences and options.max_occurrences),
-        ("--workers", options.workers),
-        ("--dask", options.dask),
-        ("--results", results != Path("results") and results),
-    ]
-    for option, value in values:
-        words += [option, value] if value else []
+    words: list[object] = ["chaosctl", "explore", file, "--resume"]
+    if options.is_thorough:
+        words.append("--thorough")
+    for text in filter(None, options.only):
+        words += ["--only", text]
+    for override in masking.mask(list(overrides)):
+        words += ["--set", override]
+    if options.max_occurrences and options.max_occurrences != ExploreOptions.max_occurrences:
+        words += ["--occurrences", options.max_occurrences]
+    if options.workers:
+        words += ["--workers", options.workers]
+    if options.dask:
+        words += ["--dask", options.dask]
+    if results != Path("results"):
+        words += ["--results", results]
     return " ".join(map(shell_argument, words))
 
 
 def _test_path(finding: Finding, folder: Path, taken: Collection[str]) -> Path:
+    """Return a path for a finding's regression test, named after its cause and numbered if that name is taken."""
     stem = safe_name(finding.cause.lower().replace("*", "")[:100]).strip("-")
-    paths = (safe_join(folder.parent, "explore", f"{stem}{f'-{n}' if n > 1 else ''}.toml") for n in range(1, 1000))
+    names = [stem, *(f"{stem}-{number}" for number in range(2, 1000))]
+    paths = (safe_join(folder.parent, "explore", f"{name}.toml") for name in names)
     return next(path for path in paths if str(path) not in taken)
 
 

@@ -9,7 +9,7 @@ import psutil
 from chaosctl.support.machine import available_bytes, core_count
 
 INSTANCES_PER_CORE = 2
-"""An instance mostly waits."""
+"""More than one, because an instance spends most of its time waiting."""
 
 MAX_INSTANCES = 16
 
@@ -22,7 +22,7 @@ MIN_INSTANCE_BYTES = 256 << 20
 
 
 class Capacity:
-    """Create it before the first instance starts."""
+    """Measures the free CPU and memory. Create it before the first instance starts, to learn what each one needs."""
 
     def __init__(self) -> None:
         self.max_instances = min(MAX_INSTANCES, INSTANCES_PER_CORE * core_count())

@@ -141,8 +141,9 @@ class Up(msgspec.Struct, frozen=True, tag=True):
 
     def is_like(self, other: "Up") -> bool:
         """Return whether this instance works like another one, as far as it has come."""
-        has_same_requests = not (self.warm_up and other.warm_up) or self.warm_up.outline == other.warm_up.outline
-        return has_same_requests and self.exit_count <= other.exit_count + MAX_EXTRA_EXITS
+        if self.warm_up and other.warm_up and self.warm_up.outline != other.warm_up.outline:
+            return False
+        return self.exit_count <= other.exit_count + MAX_EXTRA_EXITS
 
 
 class Done(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -150,7 +151,9 @@ class Done(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
     suspect: Suspect | None
     is_serialized: bool
+    """Whether a race did not happen, because the second request only waited inside the program."""
     is_broken: bool = False
+    """Whether the application has not recovered, so that this instance takes no more trials."""
     known_causes: set[str] = set()
 
 
@@ -178,6 +181,7 @@ def file_digest(file: Path) -> str:
 
 
 def main() -> None:
+    """Read the job from stdin, and run it."""
     parent = os.getppid()
     signal_when_orphaned(signal.SIGCONT)  # If it is stopped then, it would stay for ever.
     orders = io.FileIO(sys.stdin.fileno(), closefd=False)  # A thread that holds a buffer would block the exit.
@@ -220,6 +224,7 @@ def main() -> None:
 
 
 def _plan(job: Job) -> Plan:
+    """Return the plan of the job's run. Raises BadInput if this machine has another version of the file."""
     file = next((Path(name) for name in job.files if Path(name).is_file()), None) or find_experiment(job.files[-1])
     if file_digest(file) != job.digest:
         raise BadInput(f"{file}: differs from the file that chaosctl was started with.")
@@ -244,7 +249,7 @@ class _Link:
         self._must_finish = False  # Whether its trials count only if the run ends in order.
 
     def prepare(self, plan: Plan, *, is_alone: bool) -> None:
-        """Call it before the programs start."""
+        """Set the time limits and begin to watch for shared files, which must happen before the programs start."""
         experiment = plan.experiment
         waits_s = plan.recovery_timeout_s, experiment.workload.timeout, experiment.settle, experiment.expect.deadline
         self._trial_limit_s = max(MIN_TRIAL_LIMIT_S, MAX_WAITS_PER_TRIAL * max(filter(None, waits_s)))
@@ -257,7 +262,7 @@ class _Link:
         self._write_line(msgspec.json.encode(report))
 
     def send_pulse(self) -> None:
-        """It has a thread, because a busy run is not frozen."""
+        """Write the pulse until a step hangs. This needs its own thread, because a busy run must not seem frozen."""
         while True:
             self._pulses_s.append(time.monotonic())
             if time.monotonic() < self._due_s and not _has_stopped_child():
@@ -265,7 +270,7 @@ class _Link:
             time.sleep(PULSE_S)
 
     def on_sigcont(self, _number: int, _frame: object) -> None:
-        """End after a freeze. It has held the traffic, which is a fault that no trial or reference run must have."""
+        """End the run after a freeze, because that has held all traffic like a fault that nobody planned."""
         if time.monotonic() - self._pulses_s[0] > 3 * PULSE_S:  # The latest pulse may be from after the freeze.
             signal.raise_signal(signal.SIGTERM)
 
@@ -276,6 +281,7 @@ class _Link:
                 data = data[self._reports.write(data) :]
 
     def read_orders(self, lines: Iterable[bytes]) -> None:
+        """Pass the orders on to the run. When the input ends, stop the run, and kill this process if that fails."""
         for line in lines:
             with suppress(msgspec.DecodeError):  # The search was killed in the middle of a line.
                 if isinstance(order := msgspec.json.decode(line, type=Order), Learn):
@@ -292,6 +298,7 @@ class _Link:
         os.kill(os.getpid(), signal.SIGKILL)
 
     async def watch(self, conductor: Conductor) -> None:
+        """Report the folder of the run, and then which nodes it is waiting for."""
         self._conductor, self.has_run = conductor, True
         self._folder = conductor.members.data_directory(conductor.plan.subject.nodes[0]).parents[2]
         mark_as_running(self._folder)
@@ -312,7 +319,9 @@ class _Link:
         problems = self._conductor.journal.problems
         exit_count = sum(count for (_node, problem), count in problems.items() if problem == Died.event_name())
         self._report_sharing(must_scan=warm_up is None)
-        self.send(Up(exit_count, warm_up, cache if len(msgspec.json.encode(cache)) <= MAX_CACHE_BYTES else None))
+        if len(msgspec.json.encode(cache)) > MAX_CACHE_BYTES:
+            cache = None
+        self.send(Up(exit_count, warm_up, cache))
 
     async def take(self) -> QueuedTrial | None:
         self._due_s = math.inf
@@ -343,7 +352,7 @@ class _Link:
     def _report_sharing(self, *, must_scan: bool) -> None:
         if self._sharing and (shares := self._sharing.look(self._folder, must_scan=must_scan)):
             self.send(shares)
-            if shares.why_not_twice:  # It will have no more company.
+            if shares.why_not_twice:  # No other instance will run concurrently from now on.
                 self._sharing = None
 
 

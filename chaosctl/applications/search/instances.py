@@ -35,7 +35,7 @@ from chaosctl.support.process_tree import kill_and_clear
 
 POLL_S = 0.05
 PENDING_POLL_S = 0.5
-"""For a job that has no worker yet. There may be hundreds."""
+"""A job that has no worker yet is polled less often, because there may be hundreds."""
 
 MAX_MISSED_PULSES = 10
 MAX_PULSES_TO_START = 60
@@ -130,8 +130,10 @@ class LocalInstance:
                 except msgspec.DecodeError as error:  # The search must not wait for a report that it cannot read.
                     report = Failed(f"a report of the process that ran the application cannot be read: {error}")
                     self.interrupt()
-                folder = report.folder if isinstance(report, Started) else folder
-                failure = failure or (report if isinstance(report, Failed) else None)
+                if isinstance(report, Started):
+                    folder = report.folder
+                elif isinstance(report, Failed) and not failure:
+                    failure = report
                 listener(report)
         if status := self._process.wait():
             how = "was frozen" if self._is_frozen else f"ended with status {status}"
@@ -190,8 +192,10 @@ class Cluster:
                 self.start(job, reports.put)
                 ended, attempts = _wait_for_end(reports), attempts + 1
             ended = unpack(ended, results, name)
-            if ended.failure or not ended.folder:
-                raise ended.failure.as_exception() if ended.failure else RunError("a worker has returned no run.")
+            if ended.failure:
+                raise ended.failure.as_exception()
+            if not ended.folder:
+                raise RunError("a worker has returned no run.")
             return Path(ended.folder)
 
         return wait
@@ -231,6 +235,8 @@ def _extract(tar: tarfile.TarFile, folder: Path) -> None:
 
 
 class _RemoteInstance:
+    """A job on the cluster, with a thread here that passes its orders and reports on."""
+
     def __init__(self, cluster: Cluster, job: Job, listener: Listener) -> None:
         self._cluster = cluster
         self._orders: queue.SimpleQueue[str] = queue.SimpleQueue()
@@ -264,7 +270,8 @@ class _RemoteInstance:
                     return report
                 listener(report)
             if was_done or channel.is_silent:
-                raise ConnectionError((was_done and future.exception()) or "its worker is gone")
+                error = future.exception() if was_done else None
+                raise ConnectionError(error or "its worker is gone")
             if channel.heard_s is None and self._cluster.is_deserted():
                 raise ConnectionError("no worker is left")
             with suppress(queue.Empty):
@@ -317,6 +324,7 @@ def _wait_for_end(reports: queue.SimpleQueue[Report | Ended]) -> Ended:
 
 
 async def _check_on_worker(job: Job) -> str:
+    """Return why this machine cannot run the job, or ""."""
     reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
     LocalInstance(replace(job, task="check"), reports.put)
     ended = await asyncio.to_thread(_wait_for_end, reports)  # This is the worker's event loop.
@@ -324,6 +332,7 @@ async def _check_on_worker(job: Job) -> str:
 
 
 def _run_on_worker(name: str) -> None:
+    """Run the job that waits in the channel `name`, and send its folder back with the last report."""
     from distributed import get_client  # noqa: PLC0415 - an optional dependency.
 
     with closing(_Channel(get_client(), f"{name}-reports", f"{name}-orders")) as channel:
@@ -350,7 +359,10 @@ def _relay(job: Job, channel: _Channel) -> Ended:
     instance, report = LocalInstance(job, reports.put), None
     try:
         while True:
-            for line in channel.get() + [_STOP] * channel.is_silent:
+            lines = channel.get()
+            if channel.is_silent:  # The search is gone.
+                lines.append(_STOP)
+            for line in lines:
                 if line == _STOP:
                     instance.interrupt()
                 else:
@@ -366,5 +378,6 @@ def _relay(job: Job, channel: _Channel) -> Ended:
 
 
 def _after_heartbeat(channel: _Channel, member: tarfile.TarInfo) -> tarfile.TarInfo:
+    """Return the member unchanged. As a filter of `tar.add`, this keeps the channel alive while a run is packed."""
     channel.get()
     return member

@@ -46,7 +46,7 @@ FREE_KEYS = ("description", "expect.accept", "expect.ignore", "expect.verdict")
 """These may change, as they may for `chaosctl check`."""
 
 SOURCE_FILE = re.compile(r"\.(py|[cm]?js|ts|rb|php|go|rs|java|kt|jar|cs|exs?|sh|sql|hurl)$")
-"""Other files in a project change all the time, such as logs and notes."""
+"""Only code is compared, because other files in a project change all the time, such as logs and notes."""
 
 MAX_SOURCES = 5000
 MAX_SOURCE_BYTES = 1 << 20
@@ -85,16 +85,21 @@ class SavedSearch:
             if self.folder and (search := read_search(self.folder)):
                 inside = safe_join(self.folder, self.folder.parent.name)
                 (inside / LATEST_LINK).unlink(missing_ok=True)
-                for path in set(inside.glob("*Z-*")) - {self.folder.joinpath(*run.path) for run in search.runs}:
+                named_runs = {self.folder.joinpath(*run.path) for run in search.runs}
+                for path in set(inside.glob("*Z-*")) - named_runs:
                     shutil.rmtree(path, ignore_errors=True)
 
     def claim(self, folder: Path) -> None:
+        """Make this the folder of the search. Raises BadInput if another command is using it."""
         if not _lock(folder, self._locks):
             raise BadInput(f"--resume: the search in {folder} is still running.")
         self.folder = folder
 
     def open_newest(self, results: Path) -> bool:
-        """Load the newest search, if it has a plan. Raises BadInput if it is running or the files have changed."""
+        """Load the newest search if it has a plan, and return whether it has.
+
+        Raises BadInput if it is still running, or if the files have changed since.
+        """
         runs = runs_of(safe_join(results, safe_name(self._experiment.name)))
         folder = next((run for run in reversed(runs) if (run / SEARCH_FILE).exists()), None)
         if folder is None or (content := read_json(safe_join(folder, ORIGIN_FILE))) is None:
@@ -102,10 +107,13 @@ class SavedSearch:
         origin = validate_json(folder / ORIGIN_FILE, content, Origin)
         self.claim(folder)
         _wait_for_instances(folder)
-        names = sorted({key for key, _ in origin.settings.items() ^ self._settings.items()})
-        names += [name for name, digest in origin.sources.items() if _file_digest(self._file.parent / name) != digest]
-        self._refuse([f"{name} differs" for name in names])
-        self.record, self._earlier_warm_up = read_search(folder) or self.record, origin.warm_up
+        changed = sorted({key for key, _ in origin.settings.items() ^ self._settings.items()})
+        for name, digest in origin.sources.items():
+            if _file_digest(self._file.parent / name) != digest:
+                changed.append(name)
+        self._refuse([f"{name} differs" for name in changed])
+        self.record = read_search(folder) or self.record
+        self._earlier_warm_up = origin.warm_up
         return True
 
     def note_warm_up(self, warm_up: WarmUp) -> None:
@@ -132,10 +140,12 @@ class SavedSearch:
             if not entry.path:  # No report can do without the first run.
                 raise
             return WarmUp(), {}
-        judge, recorded = judge_trials(run.recording, self._experiment.expect.ignore)
-        return judge.warm_up, {each.trial.name: each for each in counted_trials(entry, run, judge.warm_up, recorded)}
+        oracle, recorded = judge_trials(run.recording, self._experiment.expect.ignore)
+        counted = counted_trials(entry, run, oracle.warm_up, recorded)
+        return oracle.warm_up, {judgement.trial.name: judgement for judgement in counted}
 
     def _sources(self) -> dict[str, str]:
+        """Return the digest of each file with code, by its path from the experiment's folder."""
         base, experiment = self._file.parent.resolve(), self._experiment
         names = [experiment.workload.folder, *(service.folder for service in experiment.system.services.values())]
         files = chain.from_iterable(map(files_in, sorted({(base / (name or "")).resolve() for name in names})))
@@ -170,7 +180,7 @@ def _differences(subject: str, old: list[str], new: list[str]) -> Iterator[str]:
 
 
 def _lasting_steps(warm_up: WarmUp, request: KnownRequest) -> list[str]:
-    """Return its commits of SQL and its calls to stubs. What it does to a cache depends on the time."""
+    """Return a request's commits of SQL and calls to stubs, but no writes to a cache, which depend on the time."""
     commits = [each for each in request.messages if each.commits and not each.is_answer and each.nth == 1]
     return [str(each) for each in commits if each.is_sql or warm_up.role_of(each.dest) == "stub"]
 

@@ -18,7 +18,7 @@ from chaosctl.search.explore import ExploreOptions
 MIN_TRIALS_PER_INSTANCE = 5
 
 ASSUMED_TRIALS = 1000
-"""Stands for "many" until there is a plan. No larger number of trials starts more instances, unless `--limit` does."""
+"""Takes the place of the size of the plan until that is known, and of a missing `--limit`, to size the pool."""
 
 ENOUGH_MINUTES = 5
 """A default search ends after this time if it has suspects with several causes."""

@@ -34,7 +34,7 @@ MAX_SCANNED_FILES = 30_000
 """For each folder."""
 
 SKIPPED_FOLDERS = ("__pycache__", "node_modules", "site-packages")
-"""They are large, and have code."""
+"""Scanning these would take long, and they hold code rather than data."""
 
 SCAN_SHARE = 0.005
 """Scans between trials take at most this share of a core."""
@@ -74,15 +74,17 @@ class SharingWatcher:
         return shares
 
     def _scan(self, run_folder: Path, since_s: float) -> Shares | None:
+        """Return a fixed port, or else a newly written file, preferably one that is also read."""
         programs = descendants(os.getpid())
         if port := min(_fixed_ports(programs), default=None):
             why = f"all would listen at port {port}. Use {{port:{port}}} in its place"
             return Shares(why_not_twice=why, within_s=time.time() - since_s)
         held = _open_for_writing(programs) - _open_for_writing([os.getpid()])
         new = self._newly_written(chain(held, *map(files_in, self._places)), f"{run_folder.resolve()}/")
-        if new.keys() - held:  # Those that another process writes are not ours, such as a `tee` of our output.
-            written = {file for file, mode in open_files(psutil.pids()) if mode not in ("r", None)}
-            self._foreign |= (new.keys() - held) & written
+        if not_held := new.keys() - held:
+            # Those that another process writes are not ours, such as a `tee` of our output.
+            written_by_others = {file for file, mode in open_files(psutil.pids()) if mode not in ("r", None)}
+            self._foreign |= not_held & written_by_others
         files = sorted(new.keys() - self._foreign)
         for file in files:
             self._access_times[file] = new[file].st_atime_ns
@@ -125,7 +127,10 @@ def files_in(place: Path) -> Iterator[str]:
 
 
 def _may_be_read(file: str, status: os.stat_result, start_s: float) -> bool:
-    """SQLite reads from memory what it has written, and some disks do not record reads."""
+    """Return whether a written file may also have been read since `start_s`.
+
+    That is assumed where the time of access cannot tell: SQLite reads from memory, and some disks record no reads.
+    """
     with suppress(OSError):
         is_unrecorded = sys.platform != "linux" or os.statvfs(file).f_flag & os.ST_NOATIME
         if is_unrecorded or written_since(0, [file]):
@@ -158,7 +163,8 @@ def _fixed_ports(programs: list[int]) -> Iterator[int]:
 def _walk(place: str) -> Iterator[str]:
     yield place
     for folder, subfolders, names in os.walk(place):
-        if folder != place and LATEST_LINK in subfolders + names and os.path.islink(f"{folder}/{LATEST_LINK}"):
+        has_results = LATEST_LINK in subfolders + names and os.path.islink(f"{folder}/{LATEST_LINK}")
+        if has_results and folder != place:
             subfolders.clear()
             continue
         subfolders[:] = [name for name in subfolders if not (name.startswith(".") or name in SKIPPED_FOLDERS)]

@@ -1,0 +1,351 @@
+"""The trials that are possible for one request: its faults, its failovers and its races.
+
+`trials.py` explains the terms, and combines the trials of all requests into a plan.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import zip_longest
+from typing import Any, TypeVar
+
+from chaosctl.applications.plan.holds import LongHold, is_commit
+from chaosctl.applications.plan.races import HoldRanking
+from chaosctl.applications.records.exploration import PlannedTrial
+from chaosctl.applications.records.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp, route_of
+from chaosctl.experiment.model import TAKEOVER, Race
+from chaosctl.experiment.values import duration_text
+from chaosctl.services.experiment.default_plan import OUTAGE_S
+from chaosctl.services.traffic.labels import asked_label
+
+RESTART_AFTER = "10ms"
+"""How long a program stays down after a trial has killed it."""
+
+MIN_DELAY_S = 0.7
+"""The shortest delay. It gives workers that poll for jobs the time to act while the message is held."""
+
+FAILOVERS = {"reset": "isolation", "crash": "crash", "pause": "pause"}
+"""The kinds of faults that fail a replica, with their names in reports."""
+
+RACES_WITH_ITSELF: tuple[Race, ...] = ("twice", "two-users")
+
+MAX_LOST_COMMITS = 4
+MAX_DELAYS = 3
+MAX_HOLDS: dict[Race, int] = {"together": 3, "twice": 4, "two-users": 2}
+
+_Item = TypeVar("_Item")
+
+
+class RequestPlanner:
+    """The possible trials for one request."""
+
+    def __init__(self, warm_up: WarmUp, request: KnownRequest) -> None:
+        self.request = request
+        self._warm_up = warm_up
+        self.messages = [message for message in request.messages if self._program_of(message)]
+        self.route = route_of(request.name)
+        self.identity = self.route, request.status, frozenset(map(str, self.messages))
+        """Equal for the steps of a scenario that run the same code in the same way."""
+        self._firsts = [message for message in self.messages if message.nth == 1]
+        self._commits = [each for each in self._firsts if is_commit(each)]
+        self._commit_answers = [message for message in self._firsts if message.commits and message.is_answer]
+        calls = [message for message in self._firsts if not message.is_answer]
+        self.stub_calls = [call for call in calls if warm_up.role_of(call.dest) == "stub"]
+
+    @property
+    def deliveries(self) -> list[UsualMessage]:
+        """The messages that hand work to a program."""
+        deliveries = [message for message in self._firsts if message.is_delivery]
+        if self.request.is_async:
+            return deliveries
+        # A request may read with the same statement as a poll, but that answer hands no work on.
+        return [message for message in deliveries if not message.is_answer]
+
+    # Faults.
+
+    def faults(self) -> Iterator[PlannedTrial]:
+        """Yield the faults of the default plan. Within each kind, those that find most bugs come first."""
+        yield from (self.trial("reset", message) for message in self._messages_to_reset())
+        yield from (self.crash(self._program_of(message), message) for message in self._gap_ends())
+        yield from (self.trial("status", call, "503") for call in self.stub_calls if call.is_refusable)
+        if self.request.is_async:
+            yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
+
+    def faults_beside(self, planners: list["RequestPlanner"]) -> list[PlannedTrial]:
+        """Return the faults of this request that add something to those of the others.
+
+        A refused request begins like a successful one of its route, so the faults in that part are tried only there.
+        """
+        faults = list(self.faults())
+        is_refused = self.request.status.startswith("4")
+        successes = [each for each in planners if each.route == self.route and each.request.status.startswith("2")]
+        if not (is_refused and successes):
+            return faults
+
+        common_triggers = []
+        for ours, theirs in zip(self.messages, successes[0].messages, strict=False):
+            if ours != theirs:
+                break
+            common_triggers.append(_trigger_at(ours))
+        their_faults = [trial.fault | {"request": self.request.name} for trial in successes[0].faults()]
+        already_tried = [fault for fault in their_faults if fault["when"] in common_triggers]
+        return [trial for trial in faults if trial.fault not in already_tried]
+
+    def everything(self, max_occurrences: int) -> Iterator[PlannedTrial]:
+        """Yield the trials of `--thorough`: all that may differ. A message is tried at its first few occurrences."""
+        messages = [message for message in self.messages if message.commits or message.nth <= max_occurrences]
+        committing = {message.exchange for message in messages if message.commits}
+        for message in messages:
+            yield from self._all_faults_at(message, is_in_transaction=message.exchange in committing)
+            if self._can_hold(message):
+                yield from (self._race(message, race) for race in RACES_WITH_ITSELF)
+        for other in self.neighbours():
+            for first, second in ((self, other), (other, self)):
+                for message in filter(first._can_hold, first.messages):
+                    yield first._race(message, "together", second)
+
+    def _all_faults_at(self, message: UsualMessage, *, is_in_transaction: bool) -> Iterator[PlannedTrial]:
+        program = self._program_of(message)
+        yield self.trial("reset", message)
+        if message.commits or not is_in_transaction:  # A crash rolls a whole transaction back.
+            yield self.crash(program, message)
+        if message.commits or not message.is_answer:
+            yield self._delay(message)
+        if message in self._commit_answers:
+            yield self.trial("half-open", message)
+            if message.callee != program and self._warm_up.role_of(message.callee) != "stub":
+                yield self.crash(message.callee, message)
+                yield self.crash(message.callee, message, is_outage=True)
+
+    def crash_of(self, service: str) -> PlannedTrial | None:
+        """Return a crash of a service when it has just confirmed a change or got that confirmed, if it takes part.
+
+        A server without durable data is crashed at a delivery instead. The client has then been told that all is well.
+        """
+        ranked = [*self._commit_answers, *self.messages]
+        if self._warm_up.services[service].why_it_forgets:
+            ranked = [*self.deliveries, *ranked]
+        for message in ranked:
+            if service in (message.source, message.dest):
+                return self.crash(service, message)
+        return None
+
+    def _messages_to_reset(self) -> list[UsualMessage]:
+        # The transaction with the most writes is the main work, so the loss of its answer comes first.
+        """Return the messages at which to reset the connection, those that find most bugs first."""
+        write_counts = Counter(message.exchange for message in self.messages if message.writes or message.commits)
+        answers = sorted(self._commit_answers, key=lambda message: -write_counts[message.exchange])
+        answered = {_call_of(answer) for answer in answers}
+        unanswered = [commit for commit in self._commits if _call_of(commit) not in answered]
+        # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
+        to_client = []
+        if self.request.is_idempotent:
+            to_client = [message for message in self._firsts if message.dest == CLIENTS]
+        lost = _spread(self._commits, MAX_LOST_COMMITS)
+        return [*in_turns([answers + unanswered, lost]), *self.deliveries, *to_client, *self._outer_calls()]
+
+    def _outer_calls(self) -> list[UsualMessage]:
+        """Return the first and the last call on each link that is no commit."""
+        others = [each for each in self._firsts if not (each.commits or each.is_answer or each.caller == CLIENTS)]
+        by_link = defaultdict(list)
+        for message in others:
+            if message.reads or message.writes or self._warm_up.role_of(message.dest) != "server":
+                by_link[message.source, message.dest].append(message)
+        return [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
+
+    def _gap_ends(self) -> Iterator[UsualMessage]:
+        """Yield each commit that follows another lasting step of its program. A crash there loses that commit."""
+        has_begun = set()
+        for message in self.messages:
+            program = self._program_of(message)
+            if is_commit(message) and message.nth <= 2 and program in has_begun:  # A loop needs only its first gap.
+                yield message
+            if message.is_delivery or message.commits:
+                has_begun.add(program)
+
+    def _program_of(self, message: UsualMessage) -> str:
+        """Return the caller if it is a program, or else the callee. Return "" if a stub calls, or neither is one."""
+        if self._warm_up.role_of(message.caller) == "stub":
+            return ""
+        for service in (message.caller, message.callee):
+            if self._warm_up.role_of(service) in ("api", "worker"):
+                return service
+        return ""
+
+    # Failovers.
+
+    def steps_in_background(self, program: str) -> list[UsualMessage]:
+        """Return the first write or lock of each transaction or call that a program makes while it serves no call.
+
+        Later in a transaction, it would have locks for which the other replicas only wait.
+        """
+        if not self.request.is_async:
+            return []
+        steps: dict[int, UsualMessage] = {}
+        is_serving = False
+        for message in self.messages:
+            if message.callee == program and not message.is_delivery:
+                is_serving = not message.is_answer
+            elif message.source == program and not is_serving and self._can_hold(message):
+                steps.setdefault(message.exchange, message)
+        return [step for step in steps.values() if step.nth == 1]
+
+    def failover(self, kind: str, message: UsualMessage, *, standby: bool = False) -> PlannedTrial:
+        """Return a trial that fails one replica at a message, until another one has taken over."""
+        replica = "a standby" if standby else "the active"
+        action = f"{FAILOVERS[kind]} of {replica} {message.source}"
+        trial = self.trial(kind, message, action, target=message.source, until=TAKEOVER)
+        if standby:
+            trial.fault["standby"] = True
+        trial.covers = f"failover of {message.source}" if kind == "pause" and not standby else ""
+        return trial
+
+    def overtaken_leader(self, step: UsualMessage) -> PlannedTrial:
+        """Return a pause during which the next leader writes newer data, at best for a later request."""
+        program = step.source
+        rival = next((each for each in self.neighbours() if each.steps_in_background(program)), None)
+        if rival:
+            keys, action = {"race": "together", "with": rival.request.name}, f"race with {rival.request.name}"
+        else:
+            race = "two-users" if self.request.is_idempotent else "twice"
+            keys, action = {"race": race}, f"race ({race})"
+        action += f", pause of the active {program}"
+        trial = self.trial("pause", self._before_transaction(step), action, target=program, until=TAKEOVER, **keys)
+        trial.covers = ""
+        return trial
+
+    def _before_transaction(self, step: UsualMessage) -> UsualMessage:
+        """Return the message at which to pause a program before a step.
+
+        A server may end an idle transaction, so the pause comes before the step's transaction, unless that reads first.
+        """
+        earlier = [each for each in self.messages[: self.messages.index(step)] if self._program_of(each) == step.source]
+        inside = [each for each in earlier if each.exchange == step.exchange]
+        if step.commits or any(each.reads or each.is_delivery for each in inside):
+            return step
+        if inside:
+            return inside[0]
+        # If polls send a BEGIN too, no fault can wait for this one. So take what the program has received before it.
+        if earlier and earlier[-1].dest == step.source:
+            return earlier[-1]
+        return step
+
+    # Races.
+
+    def neighbours(self) -> list["RequestPlanner"]:
+        """Return planners for the later requests with which this one can be raced."""
+        names = [name for name, why_not in self.request.neighbours.items() if not why_not]
+        return [RequestPlanner(self._warm_up, self._warm_up.request(name)) for name in names]
+
+    def creates_data_of(self, other: "RequestPlanner") -> bool:
+        """Return whether it only adds what the other uses, without a look at what the other writes."""
+        writes = [message for message in self.messages if message.writes]
+        only_adds = all(message.label.startswith("INSERT") for message in writes)
+        return bool(writes) and only_adds and self.request.reads.isdisjoint(other.request.writes)
+
+    def races_with_itself(self) -> Iterator[PlannedTrial]:
+        holds = self._holds(self.messages, shared=set())
+        races = [[self._race(each, race) for each in holds[: MAX_HOLDS[race]]] for race in RACES_WITH_ITSELF]
+        yield from in_turns(races)
+
+    def races_with(self, other: "RequestPlanner") -> list[PlannedTrial]:
+        """Return the races in which this request is held, and the other one overtakes it."""
+        messages = self.request.messages_if_first or self.messages
+        holds = self._holds(messages, shared=other.request.reads | other.request.writes)
+        return [self._race(message, "together", other) for message in holds[: MAX_HOLDS["together"]]]
+
+    def _holds(self, messages: list[UsualMessage], shared: set[str]) -> list[UsualMessage]:
+        """Return the messages before which to hold a request, the likeliest first. Another one uses `shared`."""
+        ranking = HoldRanking(shared)
+        for message in messages:
+            if self._can_hold(message):
+                ranking.add_hold(message)
+            ranking.move_past(message)
+        return ranking.likeliest_first()
+
+    def _can_hold(self, message: UsualMessage) -> bool:
+        """Return whether this is a call of or to a program that writes, locks or commits."""
+        is_call = not (message.is_answer or message.is_delivery) and message.caller != CLIENTS
+        return is_call and bool(self._program_of(message)) and bool(message.commits or message.writes or message.locks)
+
+    def _race(
+        self, message: UsualMessage, race: Race, other: "RequestPlanner | None" = None, until: str = ""
+    ) -> PlannedTrial:
+        """Return a race that holds this message.
+
+        If both requests share a connection, that hold blocks the second too. So its fallback holds the answer before.
+        """
+        keys: dict[str, str] = {"race": race}
+        if other:
+            keys["with"] = other.request.name
+            action = f"race with {other.request.name}, held"
+        else:
+            action = f"race ({race}), held"
+        if until:
+            keys["until"] = until
+            action += f" until {until}"
+        trial = self.trial("delay", message, action, **keys)
+        trial.covers = "" if other or until else f"{self.request.name}, {race}"
+        messages = self.messages if message in self.messages else self.request.messages_if_first
+        earlier = messages[: messages.index(message)]
+        answers = [each for each in earlier if each.is_answer and each.dest == message.source]
+        if answers and until != "poll":
+            trial.fallback = self.trial("delay", answers[-1], action, **keys)
+            trial.fallback.covers = trial.covers
+        return trial
+
+    # Making trials.
+
+    def trial(self, kind: str, message: UsualMessage | None, action: str = "", **keys: object) -> PlannedTrial:
+        """Return a fault at a message, or else just before the request. `action` names it in reports."""
+        name = self.request.name
+        fault: dict[str, Any] = {"request": name, "kind": kind}
+        if message is None:
+            return PlannedTrial(name=f"{action or kind} [{name}]", fault=fault | keys)
+        fault["when"] = _trigger_at(message)
+        covers = f"{name}, {_call_of(message)}" if message.commits else ""
+        return PlannedTrial(name=f"{action or kind} at {message} [{name}]", fault=fault | keys, covers=covers)
+
+    def crash(self, service: str, message: UsualMessage | None, *, is_outage: bool = False) -> PlannedTrial:
+        action, length = ("outage", duration_text(OUTAGE_S)) if is_outage else ("crash", RESTART_AFTER)
+        trial = self.trial("crash", message, f"{action} of {service}", target=service, restart_after=length)
+        trial.is_long = is_outage
+        return trial
+
+    def long_hold(self, hold: LongHold) -> PlannedTrial:
+        if not hold.race:
+            return self.trial("delay", hold.message, f"hold until {hold.until}", until=hold.until)
+        other = RequestPlanner(self._warm_up, self._warm_up.request(hold.other)) if hold.other else None
+        return self._race(hold.message, hold.race, other, hold.until)
+
+    def _delay(self, message: UsualMessage) -> PlannedTrial:
+        """Return a delay. If the program has replicas, another one polls meanwhile."""
+        program = self._warm_up.services[self._program_of(message)]
+        delay_s = max(MIN_DELAY_S, self._warm_up.work_pause_s if program.replicas > 1 else 0)
+        return self.trial("delay", message, amount=duration_text(round(delay_s, 1)))
+
+
+def in_turns(lists: Iterable[list[_Item]]) -> list[_Item]:
+    """Return the first item of each list, then the second of each, and so on."""
+    return [item for turn in zip_longest(*lists) for item in turn if item]
+
+
+def _spread(items: Sequence[_Item], limit: int) -> list[_Item]:
+    """Return at most `limit` items at even distances, with the first and the last."""
+    if len(items) <= limit:
+        return list(items)
+    return [items[round(number * (len(items) - 1) / (limit - 1))] for number in range(limit)]
+
+
+def _call_of(message: UsualMessage) -> str:
+    """Return a text that is equal for a call and its answer."""
+    return f"{message.caller} -> {message.callee}: {asked_label(message.label)}"
+
+
+def _trigger_at(message: UsualMessage) -> dict[str, object]:
+    """Return the `when` of a fault that waits for this message."""
+    trigger: dict[str, object] = {"from": message.source, "to": message.dest, "message": message.label}
+    if message.nth > 1:
+        trigger["nth"] = message.nth
+    if message.with_id:
+        trigger["with_id"] = True
+    return trigger
