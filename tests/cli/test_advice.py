@@ -37,6 +37,7 @@ PRINTED_BY = COMMAND_FILES | {
     "applications/reports/findings_text.py": "explore report check",
     "reports/searches/sweep_text.py": "sweep",
     "runner/planning.py": "run",  # It records the options of a run.
+    "applications/plan/": "explore",
     "applications/search/": "explore",
     "search/pool/dask.py": "sweep explore compare",
     "search/compare/columns.py": "compare",
