@@ -99,7 +99,7 @@ def imported_packages(tree: ast.Module) -> set[str]:
 
 
 def test_a_module_imports_downwards_only() -> None:
-    assert {path.name for path in SOURCE.iterdir() if (path / "__init__.py").exists()} == set(PACKAGES)
+    assert {path.name for path in SOURCE.iterdir() if (path / "__init__.py").exists()} <= set(PACKAGES)
     forbidden_imports = {}
     for path, tree in parse_modules().items():
         package = path.relative_to(SOURCE).parts[0]

@@ -31,13 +31,20 @@ def bench(monkeypatch):
     return run
 
 
-SLOW_SCRIPTS = ("application", "growth", "election_timeout", "failure_detectors", "staleness")
+SCRIPTS_WITHOUT_TRIALS = [name for name in SCRIPTS if name not in ("application", "compose")]
+"""The other two are run by the tests of applications."""
+
+SLOW_SCRIPTS = ("growth", "election_timeout", "failure_detectors", "staleness")
 
 
 @pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize(
-    "script", [pytest.param(name, marks=[pytest.mark.conformance] if name in SLOW_SCRIPTS else []) for name in SCRIPTS]
+    "script",
+    [
+        pytest.param(name, marks=[pytest.mark.conformance] if name in SLOW_SCRIPTS else [])
+        for name in SCRIPTS_WITHOUT_TRIALS
+    ],
 )
 def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
     """A process has only one fork server, so a script must not start it for the tests that follow."""

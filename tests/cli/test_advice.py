@@ -47,6 +47,7 @@ PRINTED_BY = COMMAND_FILES | {
 FILES_WITH_FOREIGN_OPTIONS = (
     "services/compose/starter.py",
     "experiment/starter.py",
+    "runner/data_folders/",
     "services/",
     "pytest_plugin.py",
 )
