@@ -20,7 +20,7 @@ from chaosctl.applications.execution.playback import Diverged, Playback, Scenari
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, ReferenceRunEnded, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
-from chaosctl.applications.reference.rows import Redactor
+from chaosctl.applications.reference.redaction import Redactor
 from chaosctl.experiment.model import Race
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.requests.application import Application

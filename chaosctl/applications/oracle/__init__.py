@@ -1,31 +1,65 @@
-"""Judges trials. Everything here is a pure function of what `history/trials.py` defines.
+"""Did a trial end correctly? This is the test oracle, a pure function of the records in `records/trials.py`.
 
-Whatever happens under a fault or in a race must also be possible without it, one request after the other. That is
-atomicity and serializability as a user sees them. T. Warszawski and P. Bailis, "ACIDRain" (SIGMOD 2017), found 22
-violations of it in 12 shops.
+The idea: whatever happens under a fault or in a race must also be possible without it, one request after the other.
+That is atomicity and serializability as a user sees them, and it needs no specification, because the application's own
+runs without a fault say what is expected. T. Warszawski and P. Bailis, "ACIDRain" (SIGMOD 2017), found 22 violations
+of it in 12 shops. No rule knows the name of a table or a column. Where the recording cannot tell a bug from a design,
+the result is a *question* to the user.
 
-    learning    rows.py           turns raw rows into changes, without IDs and secrets
-                views.py          the ways to compare one value
-                comparison.py     chooses a view for each, from the reference runs
-                normal.py         which changes belong to a request, and why the others do not
-                states.py         the words for done, unfinished and given up
-    checking    endings.py        the ways in which a trial may end, and the closest of them
-                undone.py         the endings in which a transaction gives up
-                aborts.py         what such a transaction may leave
-                attempts.py       what a failed attempt has left, before and after the client's retry
-                excuses.py        the differences that are right, and those that only the user can judge
-                traits.py         which row a change has hit, the order in an array, and times within texts
-                checks.py         one check for each property. It returns an *anomaly*.
-    wording     differences.py    a mismatch as a table
-                symptoms.py       an anomaly in sentences, the *harm* first: its *symptom*
-                takeovers.py      what happened while a replica was away
-                places.py         where to look: statements, commits and stack traces
-                remedies.py       the usual remedy for each kind
-    deciding    judge.py          the verdict on one trial
-                causes.py         groups the trials that went wrong
-                findings.py       decides on each group, after its repetition
-                accounting.py     what became of each write: a pass needs that
-                exploration.py    the verdict on a whole search
+One trial, step by step
+-----------------------
+In the trial of `applications/__init__.py`, a vote got status 201 and raised the total by 2. `judge.py` takes it on:
 
-No rule reads the name of a table or a column. Where the recording cannot tell, the result is a *question*.
+1. `rules/endings.py` lists the correct ways to end. The request was sent once and succeeded, so its only *ending* is
+   that of the reference run. The new row in `votes` matches. The step of +2 is *surplus*, and that of +1 is *missing*.
+2. `rules/tolerances.py` takes away harmless differences, such as a job that counts its attempts. No rule applies, and
+   `rules/aborts.py` sees no aborted transaction either. So the difference is *wrong*.
+3. `rules/invariants.py` checks each invariant. `changes_match_an_ending` returns the *anomaly* `TOO_MUCH`.
+4. `wording/symptoms.py` puts the anomaly into words, which makes it a *symptom*:
+
+       Acknowledged work is doubled. POST /votes/*, answered with 201: totals.votes rose by 2.
+       Without a fault, it rises by 1.
+
+5. `verdict/causes.py` gives it a cause, and all trials with that cause become one *finding*:
+
+       POST /votes/*, doubled: totals
+
+From a finding to its rule
+--------------------------
+Search `rules/invariants.py` for a few fixed words of the title or the question, such as "both succeeded" or "it gave
+up". Each sentence stands right above the invariant that decides it.
+
+A title that only states a difference, as the one above does, or what "the failed attempt left", comes from
+`changes_match_an_ending`. Its parts lead further:
+
+    "Acknowledged work is doubled"    why this harm and no other: `harm_of` in `wording/harm.py`
+    "Without a fault", "Sent once"    the `Ending` that was closest: `TrialAnalysis.diffs` in `rules/endings.py`
+    "the failed attempt left"         why it counts as half done: `endings_around` in `rules/partial_work.py`
+    "it gave up"                      why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`
+    "stays"                           why that status is unfinished: `unfinished_paths` in `rules/statuses.py`
+
+The files
+---------
+    judge.py              the verdict on one trial
+    next_step.py          the runner's one question: wait, sample again, or done
+    run_check.py          the verdict on one run, such as a regression test
+    rules/                what is wrong
+        invariants.py     all that must hold, each with its sentence for the report
+        anomalies.py      what a violated invariant returns
+        endings.py        the correct ways to end, and the closest of them
+        tolerances.py     the differences that are harmless, and those that only the user can judge
+        aborts.py         whether an aborted transaction explains a difference
+        leftovers.py      which rows such a transaction may leave
+        statuses.py       which status values mean done, unfinished and aborted
+        partial_work.py   what a failed attempt has left, before and after the client's retry
+        traits.py         which row a change has hit, the order in arrays, and times within texts
+    wording/              how a report says it
+        symptoms.py       the title and the details, with harm.py, differences.py, holds.py and takeovers.py
+        places.py         where to look: statements, commits and stack traces
+        remedies.py       the usual fix
+    verdict/              what all trials add up to
+        causes.py         which trials show the same bug
+        findings.py       which of those groups are confirmed
+        accounting.py     what was not compared, and whether that prevents a pass
+        exploration.py    the verdict on a whole search
 """

@@ -1,12 +1,15 @@
-"""The verdict on one trial. The runner asks for it while it waits, and every report asks again."""
+"""What is wrong with one trial, if anything? `judge_trial` checks the invariants, and words what they find.
+
+The result is never stored with the trial. Every report computes it again, from the recording alone.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.applications.oracle.rules.endings import Case, Ending
-from chaosctl.applications.oracle.rules.invariants import find_anomalies
+from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
+from chaosctl.applications.oracle.rules.invariants import find_anomalies, tests_data
 from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
 from chaosctl.applications.oracle.wording.symptoms import Symptom, symptom_of
 from chaosctl.applications.records.trials import (
@@ -35,62 +38,81 @@ class Judgement(NamedTuple):
 
     @property
     def symptom(self) -> Symptom | None:
-        return next(iter(self.symptoms), None)
+        """The most certain symptom, or None if the trial has ended well."""
+        return self.symptoms[0] if self.symptoms else None
 
 
-def judge_trials(recording: Recording, ignore: Sequence[str]) -> tuple[ReferenceBehavior, list[Judgement]]:
-    """Return the reference behavior of a run, and the verdict on each of its trials. `ignore` is that of `[expect]`."""
+class JudgedRun(NamedTuple):
+    """The reference behavior that one instance of the application has shown, and the verdict on each of its trials."""
+
+    reference: ReferenceBehavior
+    judgements: list[Judgement]
+
+
+def judge_trials(recording: Recording, ignore: Sequence[str]) -> JudgedRun:
+    """Return the verdict on each trial of a recording. `ignore` is that of `[expect]`."""
     warm_ups = events_of(recording, WarmedUp)
     reference = ReferenceBehavior(warm_ups[-1].warm_up if warm_ups else WarmUp(), ignore)
     reference.runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
     reference.restarts = {event.service: event.changes for event in events_of(recording, RestartObserved)}
     reference.trials = [event.trial for event in events_of(recording, TrialEnded)]
-    return reference, [judge_trial(trial, reference) for trial in reference.trials]
+    return JudgedRun(reference, [judge_trial(trial, reference) for trial in reference.trials])
 
 
 def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
-    case = Case(trial, reference)
-    symptoms = find_symptoms(case)
+    analysis = TrialAnalysis(trial, reference)
+    symptoms = find_symptoms(analysis)
+    ending = _ending(analysis)
     if symptoms or trial.not_injected_reason:
-        return Judgement(trial, symptoms, [], _ending(case))
-    return Judgement(trial, [], list(_remarks(case)), _ending(case), half_done_before_retry(case))
+        return Judgement(trial, symptoms, remarks=[], ending=ending)
+    remarks = list(_remarks(analysis))
+    return Judgement(trial, symptoms, remarks, ending, half_done=half_done_before_retry(analysis))
 
 
-def find_symptoms(case: Case) -> list[Symptom]:
+def find_symptoms(analysis: TrialAnalysis) -> list[Symptom]:
     """Return all that is wrong with a trial: first what is proven, and last the questions."""
-    trial = case.trial
-    symptoms = [symptom_of(anomaly, case) for anomaly in find_anomalies(case)]
-    if trial.outage or trial.hold.hung_s:  # The work of a program that is stuck is late, of course.
-        symptoms = [each for each in symptoms if not (each.may_heal and (each.doubt or trial.hold.hung_s))]
+    symptoms = []
+    for anomaly in find_anomalies(analysis):
+        symptom = symptom_of(anomaly, analysis)
+        if not _follows_from_being_stuck(symptom, analysis.trial):
+            symptoms.append(symptom)
     return sorted(symptoms, key=lambda symptom: (bool(symptom.doubt), symptom.is_question))
 
 
-def _ending(case: Case) -> TrialEnding:
-    trial = case.trial
-    if (
-        trial.not_injected_reason
-        or trial.observation.read_error
-        or trial.fault.get("burst")
-        or not (trial.answers and case.fits)
-    ):
+def _follows_from_being_stuck(symptom: Symptom, trial: Trial) -> bool:
+    """Return whether work may be missing only because a program is stuck, which is a symptom of its own."""
+    if not symptom.may_be_late:
+        return False
+    if trial.hold.hung_s:
+        return True
+    return trial.outage is not None and bool(symptom.doubt)
+
+
+def _ending(analysis: TrialAnalysis) -> TrialEnding:
+    """Return how the summary of a search counts this trial."""
+    trial = analysis.trial
+    if not tests_data(trial) or trial.observation.read_error or analysis.closest is None:
         return ""
-    fit = case.fits[0]
-    if trial.in_doubt or fit.wrong.changes:
+    closest = analysis.closest
+    if trial.in_doubt or closest.wrong.changes:
         return "neither"
-    if fit.abort:
-        return "unclear" if fit.doubtful.changes else "undone"
-    is_turned_down = any(set(trial.requests) <= set(states.aborting) for states in case.states.values())
-    return "undone" if fit.ending is Ending.NOTHING or is_turned_down else "done"
+    if closest.abort:
+        return "unclear" if closest.doubtful.changes else "undone"
+    is_planned_abort = any(set(trial.requests) <= set(each.planned_aborts) for each in analysis.statuses.values())
+    if is_planned_abort or closest.ending is Ending.NOTHING:
+        return "undone"
+    return "done"
 
 
-def _remarks(case: Case) -> Iterator[str]:
-    trial = case.trial
-    if trial.fault.get("burst") or not trial.answers:
+def _remarks(analysis: TrialAnalysis) -> Iterator[str]:
+    trial = analysis.trial
+    if not tests_data(trial):
         return
-    calls = [(each.table, each.idempotency_key) for each in trial.changes if each.idempotency_key]
+    calls = [(change.table, change.idempotency_key) for change in trial.changes if change.idempotency_key]
     if len(set(calls)) < len(calls):
         yield "a stub got the same call again, with the same idempotency key"
-    yield from case.fits[0].remarks if case.fits else ()
+    if analysis.closest:
+        yield from analysis.closest.remarks
     if trial.race and any(answer.is_error for answer in trial.answers):
         yield "a race ends with a server error, but the data is right"
     if trial.scenario.has_timed_out:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Literal, overload
 
 from chaosctl.applications.oracle.judge import find_symptoms
-from chaosctl.applications.oracle.rules.endings import Case
+from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Change, Trial
@@ -60,12 +60,12 @@ def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: Literal[T
 def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | Done: ...
 def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = False) -> Wait | SampleAgain | Done:
     """Return what to do after the phases that a trial has so far. Waiting comes first, while the runner `may_wait`."""
-    case = Case(trial, reference)
-    symptoms = find_symptoms(case)
-    if may_wait and (wait := _reason_to_wait(case, symptoms[0] if symptoms else None)):
+    analysis = TrialAnalysis(trial, reference)
+    symptoms = find_symptoms(analysis)
+    if may_wait and (wait := _reason_to_wait(analysis, symptoms[0] if symptoms else None)):
         return wait
 
-    is_undone = bool(trial.answers and case.fits and case.fits[0].abort)
+    is_undone = bool(trial.answers and analysis.closest and analysis.closest.abort)
     if not symptoms:
         return Done(is_undone=is_undone)
     worst = symptoms[0]
@@ -87,65 +87,65 @@ def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "traits", "answers
     return None
 
 
-def _reason_to_wait(case: Case, symptom: Symptom | None) -> Wait | None:
-    warm_up = case.reference.warm_up
-    abort = case.fits[0].abort if case.fits else None
+def _reason_to_wait(analysis: TrialAnalysis, symptom: Symptom | None) -> Wait | None:
+    warm_up = analysis.warm_up
+    abort = analysis.closest.abort if analysis.closest else None
     # An abort may not be over, because "cancelling" looks like "cancelled" if no reference run has either status.
-    new_statuses = sorted(abort.new_words) if abort else []
-    unfinished_jobs = _unfinished_jobs(case, symptom)
+    new_statuses = sorted(abort.new_statuses) if abort else []
+    unfinished_jobs = _unfinished_jobs(analysis, symptom)
     if not (symptom or new_statuses or unfinished_jobs):
         return None
 
-    cause = str(suspect_of(case.trial, symptom, warm_up).cause) if symptom else ""
+    cause = str(suspect_of(analysis.trial, symptom, warm_up).cause) if symptom else ""
     if new_statuses and (symptom is None or symptom.is_question):  # Many endings share these statuses.
         cause = str(new_statuses)
     expects_timer = any(is_among(table, warm_up.polled) for table, _status in new_statuses)
     may_depend_on_leader = bool(new_statuses)
-    if symptom and symptom.may_heal:
-        expects_timer |= _may_be_finished_by_timer(case, symptom)
+    if symptom and symptom.may_be_late:
+        expects_timer |= _may_be_finished_by_timer(analysis, symptom)
         may_depend_on_leader |= bool(symptom.differences)
     return Wait(
         cause=cause,
         looks_wrong=symptom is not None,
-        is_work_missing=symptom is not None and symptom.may_heal,
+        is_work_missing=symptom is not None and symptom.may_be_late,
         unfinished_jobs=tuple(sorted(unfinished_jobs)),
         expects_timer=expects_timer,
         may_depend_on_leader=may_depend_on_leader,
     )
 
 
-def _may_be_finished_by_timer(case: Case, symptom: Symptom) -> bool:
+def _may_be_finished_by_timer(analysis: TrialAnalysis, symptom: Symptom) -> bool:
     """Return whether a sweeper polls a wrong table, or a row has a status such as "trying", which recovery may end."""
-    is_polled = any(is_among(table, case.reference.warm_up.polled) for table in symptom.subjects)
-    if is_polled and not case.trial.race:
+    is_polled = any(is_among(table, analysis.warm_up.polled) for table in symptom.subjects)
+    if is_polled and not analysis.trial.race:
         return True
-    wrong_rows = case.fits[0].wrong.surplus if case.fits else []
-    return any(case.unfinished(row) for row in wrong_rows)
+    wrong_rows = analysis.closest.wrong.surplus if analysis.closest else []
+    return any(analysis.unfinished_paths(row) for row in wrong_rows)
 
 
-def _unfinished_jobs(case: Case, symptom: Symptom | None) -> set[str]:
+def _unfinished_jobs(analysis: TrialAnalysis, symptom: Symptom | None) -> set[str]:
     """Return the tables in which the trial has left something that a program may still pick up."""
-    warm_up, request = case.reference.warm_up, case.request
-    rows = [row for row in case.found if row.store == "table"]
+    warm_up, request = analysis.warm_up, analysis.request
+    rows = [row for row in analysis.actual if row.store == "table"]
 
     # A table that no request changes for good is one that a worker empties again, such as an outbox.
-    lasting = case.reference.scope(each.name for each in warm_up.requests).tables
+    lasting = analysis.reference.scope(each.name for each in warm_up.requests).tables
     filled = {row.table for row in rows if row.verb == "new"} - lasting
     tables = {table for table in filled if is_among(table, {*warm_up.polled, *request.writes})}
 
-    if symptom and not symptom.remains and request.is_async and not case.trial.race:
+    if symptom and not symptom.leftovers and request.is_async and not analysis.trial.race:
         wrong_tables = {row.table for row in rows}.intersection(symptom.subjects)
         tables |= {table for table in wrong_tables if is_among(table, warm_up.polled)}
-        tables |= _ahead_of_cursors(case, rows)
+        tables |= _ahead_of_cursors(analysis, rows)
     return tables
 
 
-def _ahead_of_cursors(case: Case, rows: list[Change]) -> set[str]:
+def _ahead_of_cursors(analysis: TrialAnalysis, rows: list[Change]) -> set[str]:
     """Return the polled tables with a new row whose key a reader usually notes, and has not noted yet."""
-    noted_by_run = [_noted_tables(run.changes) for run in case.reference.runs_of([case.request.name])]
+    noted_by_run = [_noted_tables(run.changes) for run in analysis.reference.runs_of([analysis.request.name])]
     if not noted_by_run:
         return set()
-    usually_noted = set(case.reference.warm_up.polled).intersection(*noted_by_run)
+    usually_noted = set(analysis.warm_up.polled).intersection(*noted_by_run)
     behind = usually_noted - _noted_tables(rows)
     return {row.table for row in rows if row.verb == "new" and is_among(row.table, behind)}
 

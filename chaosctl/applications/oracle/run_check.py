@@ -1,4 +1,7 @@
-"""The check `changes`: each trial has ended in a way that is also possible without its fault (`trials/judge.py`)."""
+"""Does a single run with trials pass, such as the regression test of a finding? This is the check `changes`.
+
+It passes if no trial has a symptom (`judge.py`), and the trials have really tested something.
+"""
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.recording import Recording
@@ -20,24 +23,30 @@ class Changes:
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
-        judge, judgements = judge_trials(recording, recording.info.ignored_changes)
-        suspects = [suspect_of(each.trial, symptom, judge.warm_up) for each in judgements for symptom in each.symptoms]
-        # The regression test of an accepted finding still fails. But a question needs its answer only once.
-        accept = recording.info.accepted_findings
-        if suspects := [each for each in suspects if not (each.symptom.is_question and each.key.accepted_as(accept))]:
+        reference, judgements = judge_trials(recording, recording.info.ignored_changes)
+        suspects = []
+        for judgement in judgements:
+            for symptom in judgement.symptoms:
+                suspect = suspect_of(judgement.trial, symptom, reference.warm_up)
+                # The regression test of an accepted finding still fails. But a question needs its answer only once.
+                is_answered = symptom.is_question and suspect.key.accepted_as(recording.info.accepted_findings)
+                if not is_answered:
+                    suspects.append(suspect)
+        if suspects:
             return _report(suspects)
-        return _judge_coverage(judge, [each.trial for each in judgements])
+        return _pass_if_tested(reference)
 
 
 def _report(suspects: list[Suspect]) -> CheckResult:
+    """Return the result for the first suspect that is proven, or else for the first of all."""
     suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
     symptom = suspect.symptom
-    others = [each.sentence.format(symptom.reference) for each in symptom.differences[1:]]
-    sentences = *symptom.details, *others, suspect.remedy
-    evidence = map(Evidence, [each for each in sentences if each not in (DEADLINE_ADVICE, "")])
+    not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
+    sentences = *symptom.details, *not_in_title, suspect.remedy
+    evidence = [Evidence(sentence) for sentence in sentences if sentence not in (DEADLINE_ADVICE, "")]
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
-        if symptom.remains:  # The line is long, and a reason is cut short.
+        if symptom.leftovers:  # They make the line so long that it would be truncated as part of the reason.
             return untested(f"{symptom.title} {symptom.doubt}", Evidence(answer))
         return untested(f"{symptom.title} {symptom.doubt} {answer}", *evidence)
     if symptom.doubt:
@@ -46,16 +55,30 @@ def _report(suspects: list[Suspect]) -> CheckResult:
     return violated(why, *evidence, trials=len({each.name for each in suspects}))
 
 
-def _judge_coverage(judge: ReferenceBehavior, trials: list[Trial]) -> CheckResult:
-    if unread := next((trial.observation.read_error for trial in trials if trial.observation.read_error), ""):
-        return untested(f"The changes could not be read: {unread}")
-    tried = [trial for trial in trials if not trial.not_injected_reason]
-    if not tried:
-        return untested(f"The trial did not happen: {trials[0].not_injected_reason}." if trials else "No trial ran.")
-    if gap := next(unread_stores(judge, [name for trial in tried for name in trial.requests]), ""):
-        return untested(gap)
-    if timer := next(filter(None, map(not_outlasted, tried)), ""):
-        return untested(f"A hold ended too early. {timer}")
-    count = sum(not trial.is_follow_up for trial in tried)
+def _pass_if_tested(reference: ReferenceBehavior) -> CheckResult:
+    """Return the result for trials without a symptom."""
+    injected = [trial for trial in reference.trials if not trial.not_injected_reason]
+    if reason := _why_untested(reference, injected):
+        return untested(reason)
+    count = sum(not trial.is_follow_up for trial in injected)
     why = f"{count_text(count, 'trial')} ended as without a fault, or undone."
-    return passed(" ".join([why, *takeover_remarks(tried, judge.warm_up)]), trials=count)
+    return passed(" ".join([why, *takeover_remarks(injected, reference.warm_up)]), trials=count)
+
+
+def _why_untested(reference: ReferenceBehavior, injected: list[Trial]) -> str:
+    """Return why the lack of symptoms proves nothing, or "" if it does."""
+    trials = reference.trials
+    if not trials:
+        return "No trial ran."
+    for trial in trials:
+        if trial.observation.read_error:
+            return f"The changes could not be read: {trial.observation.read_error}"
+    if not injected:
+        return f"The trial did not happen: {trials[0].not_injected_reason}."
+    requests = [name for trial in injected for name in trial.requests]
+    if gap := next(unread_stores(reference, requests), ""):
+        return gap
+    for trial in injected:
+        if timer := not_outlasted(trial):
+            return f"A hold ended too early. {timer}"
+    return ""

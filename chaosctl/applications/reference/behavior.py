@@ -1,7 +1,9 @@
-"""What an application does without a fault, and which of the changes during a trial belong to its requests.
+"""What does a request change without a fault, and which of the changes during a trial belong to that request?
 
-Only a healthy application may teach that. If a reference run differs after a fault, the runner restarts the programs and
-begins a new *series*. A value varies only if it does so within one series.
+`ReferenceBehavior` holds the reference runs, and `Scope` uses them to tell a request's changes from all others.
+
+Only a healthy application is a valid reference. So if a reference run differs after a fault, the runner restarts the
+programs and begins a new *series* of runs. A value counts as varying only if it varies within one series.
 """
 
 from collections import Counter, defaultdict
@@ -9,11 +11,12 @@ from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from functools import cached_property
+from itertools import chain
 
 from msgspec.structs import replace
 
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial, UsualMessage, WarmUp
-from chaosctl.applications.reference.comparison import Comparison, Kind, kind_of
+from chaosctl.applications.reference.comparison import Comparison, Kind, Series, kind_of, kinds_of
 from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, Trait
 
 
@@ -33,226 +36,288 @@ def bare_name(table: str) -> str:
 
 
 def is_among(table: str, names: Collection[str]) -> bool:
-    """Return whether one of these names, as messages have them, means this table or key."""
+    """Return whether one of these names, as messages have them, means this table or key.
+
+    For example, the name "orders" means the table "db/public.orders", and "cart:*" means the key "cart:{id}".
+    """
     if table.replace("{id}", "*") in names or table in names:
         return True
-    bare = bare_name(table)
-    return any(bare == name or (name[:1] != "*" and fnmatchcase(bare, name)) for name in map(bare_name, names))
+    bare_table = bare_name(table)
+    for name in names:
+        pattern = bare_name(name)
+        is_too_wide = pattern.startswith("*")
+        if bare_table == pattern or (not is_too_wide and fnmatchcase(bare_table, pattern)):
+            return True
+    return False
 
 
-def is_like(answer: Answer, usual: Sequence[Answer]) -> bool:
-    """Return whether an answer has a usual status, and the usual shape if there is only one."""
-    shapes = {each.shape for each in usual if each.status == answer.status}
-    return not answer.is_error and (answer.shape in shapes or len(shapes) > 1)
+def is_like(answer: Answer, expected: Sequence[Answer]) -> bool:
+    """Return whether an answer has an expected status, and also the expected shape unless that shape varies."""
+    if answer.is_error:
+        return False
+    shapes = {each.shape for each in expected if each.status == answer.status}
+    return answer.shape in shapes or len(shapes) > 1
 
 
 class ReferenceBehavior:
-    """What one run has learned. Whoever takes more reference runs adds them to `reference_runs` and `restarts`."""
+    """All that is known about one instance of the application. The runner adds to it between trials."""
 
     def __init__(self, warm_up: WarmUp, ignore: Sequence[str] = ()) -> None:
         self.warm_up = warm_up
         self.runs: list[ReferenceRun] = []
         self.trials: list[Trial] = []
-        """They teach only which states are unfinished."""
+        """Trials are no reference. They only show which status values get replaced, and so mean "unfinished"."""
         self.restarts: dict[str, list[Change]] = {}
+        """What each program writes when it starts."""
         self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
         self._scopes: dict[frozenset[str], tuple[int, Scope]] = {}
 
     def runs_of(self, requests: Sequence[str], race: str | None = None) -> list[ReferenceRun]:
-        return [each for each in self.runs if (each.requests, each.race) == (list(requests), race)]
+        """Return the reference runs that sent exactly these requests, in this order and for this kind of race."""
+        names = list(requests)
+        return [run for run in self.runs if run.requests == names and run.race == race]
 
-    def model(self, requests: Sequence[str], race: str | None, reference_run_count: int) -> ReferenceRun | None:
-        """Return the first reference run of the series that was the newest when there were so many reference runs."""
-        model = None
-        for number, reference_run in enumerate(self.runs):
-            is_newer = model is None or (reference_run.begins_series and number < reference_run_count)
-            if (
-                is_newer
-                and (reference_run.requests, reference_run.race) == (list(requests), race)
-                and not self.doubled_stubs(reference_run)
-            ):
-                model = reference_run
-        return model
+    def baseline(self, requests: Sequence[str], race: str | None, run_count: int) -> ReferenceRun | None:
+        """Return the one reference run with which to compare a trial that was sent after `run_count` runs.
 
-    def doubled_stubs(self, reference_run: ReferenceRun) -> set[str]:
-        """Return the stubs at which a reference run repeats a call more often than another. That may be the bug itself."""
-        if not (repeats := _repeated_calls(reference_run)):
+        That is the first run of the series that was current then, because a restart may change what programs write.
+        """
+        baseline = None
+        for number, run in enumerate(self.runs):
+            if run.requests != list(requests) or run.race != race:
+                continue
+            begins_newer_series = run.begins_series and number < run_count
+            if (baseline is None or begins_newer_series) and not self.doubled_stubs(run):
+                baseline = run
+        return baseline
+
+    def doubled_stubs(self, run: ReferenceRun) -> set[str]:
+        """Return the stubs at which this run repeats a call more often than another run of the same requests.
+
+        Such a run is no valid reference, because the repetition may be the very bug that we look for.
+        """
+        repeats = _repeated_calls(run)
+        if not repeats:
             return set()
-        fewest = min(map(_repeated_calls, self.runs_of(reference_run.requests, reference_run.race)), key=Counter.total)
-        return {stub for stub, _label in repeats - fewest if not self.is_ignored(stub)}
+        repeats_by_run = [_repeated_calls(other) for other in self.runs_of(run.requests, run.race)]
+        extra_repeats = repeats - min(repeats_by_run, key=Counter.total)
+        return {stub for stub, _label in extra_repeats if not self.is_ignored(stub)}
 
     def has_failed(self, request: str, answer: Answer) -> bool:
-        """Return whether an answer is not the usual one."""
-        return not is_like(answer, [reference_run.answers[0] for reference_run in self.runs_of([request])])
+        """Return whether an answer differs from those that the request gets without a fault."""
+        return not is_like(answer, [run.answers[0] for run in self.runs_of([request])])
 
     def scope(self, requests: Iterable[str]) -> "Scope":
-        names, age = (
-            frozenset(requests),
-            len(self.runs) + len(self.warm_up.requests) + len(self.warm_up.idle_changes),
-        )
-        if names not in self._scopes or self._scopes[names][0] != age:
-            self._scopes[names] = age, Scope(self, names)
-        return self._scopes[names][1]
+        """Return the scope of these requests, which is cached until the runner has added something."""
+        names = frozenset(requests)
+        version = len(self.runs) + len(self.warm_up.requests) + len(self.warm_up.idle_changes)
+        cached_version, scope = self._scopes.get(names, (None, None))
+        if scope is None or cached_version != version:
+            scope = Scope(self, names)
+            self._scopes[names] = version, scope
+        return scope
+
+    # What `expect.ignore` leaves out.
 
     def is_ignored(self, name: str) -> bool:
+        """Return whether `expect.ignore` covers a table, a column or a path such as "orders.doc.tags"."""
         name = name.replace("[]", "")
-        if name.endswith(ENTRIES):  # They mix all paths of their column, so an ignored one takes them along.
-            starts = (each[:end] for each in self._ignore for end, sign in enumerate(f"{each}.") if sign == ".")
+        if name.endswith(ENTRIES):  # This cell mixes all paths of its column, so one ignored path spoils it.
             column = name.removesuffix(ENTRIES)
-            return self.is_ignored(column) or any(fnmatchcase(column, start) for start in starts)
-        return any(fnmatchcase(name, each) or fnmatchcase(name, f"{each}.*") for each in self._ignore)
+            return self.is_ignored(column) or self._has_ignored_path(column)
+        return any(fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}.*") for pattern in self._ignore)
 
     def without_ignored(self, changes: Iterable[Change]) -> list[Change]:
+        """Return the changes without ignored tables and cells, and without the updates that are then empty."""
         if not self._ignore:
             return list(changes)
         kept = []
         for change in changes:
+            if self.is_ignored(change.table):
+                continue
             cells = {path: pair for path, pair in change.cells.items() if not self.is_ignored(f"{change.table}.{path}")}
             traits = {name: text for name, text in change.traits.items() if not self._ignores_trait(change.table, name)}
-            if not self.is_ignored(change.table) and (cells or change.verb != "changed" or change.has_only_traits):
+            is_emptied_update = change.verb == "changed" and change.cells and not cells
+            if not is_emptied_update:
                 kept.append(replace(change, cells=cells, traits=traits))
         return kept
 
+    def _has_ignored_path(self, column: str) -> bool:
+        for pattern in self._ignore:
+            parts = pattern.split(".")
+            for length in range(1, len(parts) + 1):
+                if fnmatchcase(column, ".".join(parts[:length])):
+                    return True
+        return False
+
     def _ignores_trait(self, table: str, name: str) -> bool:
-        paths = (name.removeprefix(start) for start in Trait if name.startswith(start))
-        return any(self.is_ignored(f"{table}.{path}{ENTRIES}") for path in paths)
+        for prefix in Trait:
+            if name.startswith(prefix):
+                return self.is_ignored(f"{table}.{name.removeprefix(prefix)}{ENTRIES}")
+        return False
 
 
 class Scope:
-    """What is normal for one request, or for the two of a race. Each change is own, left out, or damage to others."""
+    """Sorts the changes during one request, or during the two of a race, into three groups.
+
+    `own`             the work of these requests, which is compared with a reference run
+    `of_others`       changes to rows of earlier requests, which may be damage
+    `why_left_out`    noise such as heartbeats, which the report lists under "Not compared"
+    """
 
     def __init__(self, reference: ReferenceBehavior, requests: frozenset[str]) -> None:
         self._reference = reference
         self._warm_up = reference.warm_up
-        self._reference_runs = [
-            reference_run for reference_run in reference.runs if requests.issuperset(reference_run.requests)
-        ]
+        self._runs = [run for run in reference.runs if requests.issuperset(run.requests)]
         self._comparisons: dict[str | None, Comparison] = {}
-        self.tables = {
-            each.table
-            for reference_run in self._reference_runs
-            for each in reference_run.changes
-            if not each.is_foreign
-        }
-        """Those that these requests change."""
-        self._shared: set[Kind] = (
-            set()
-        )  # If every reference run changes a row of an earlier request, all requests share it.
-        self._sometimes: list[Change] = []
-        for name in {reference_run.requests[0] for reference_run in reference.runs} | requests:
-            always, sometimes = _changes_of_others(reference.runs_of([name]))
-            self._shared |= always if name in requests else set()
-            self._sometimes += sometimes
+
+        changes = [change for run in self._runs for change in run.changes]
+        self.tables = {change.table for change in changes if not change.is_foreign}
+        """The tables that these requests change."""
+        self._shared_kinds: set[Kind] = set()
+        """If every reference run changes a row of an earlier request, all requests share that row."""
+        self._harmless_foreign_changes = _foreign(changes)
+        """The changes to rows of earlier requests that were seen without a fault."""
+        for name in {run.requests[0] for run in reference.runs} | requests:
+            always, sometimes = _foreign_changes(reference.runs_of([name]))
+            self._harmless_foreign_changes += sometimes
+            if name in requests:
+                self._shared_kinds |= always
 
     def comparison(self, race: str | None = None) -> Comparison:
-        """Return how changes are compared, if the requests are sent once or in this way.
+        """Return how changes are compared, as inferred from the runs of single requests and those for this race.
 
-        Only those reference runs count. A bug may show by chance in a reference run, which must not blind all other trials.
+        Runs for other races do not count: if a bug shows in one by chance, it must not hide that bug in all trials.
         """
         if race not in self._comparisons:
-            by_order: defaultdict[object, list[list[list[Change]]]] = defaultdict(list)
-            for reference_run in (each for each in self._reference_runs if each.race in (None, race)):
-                series = by_order[*reference_run.requests, reference_run.race]
-                if reference_run.begins_series or not series:
-                    series.append([])
-                if not self._reference.doubled_stubs(reference_run):
-                    series[-1].append(self.own(reference_run.changes))
-            self._comparisons[race] = Comparison([each for series in by_order.values() for each in series])
+            self._comparisons[race] = Comparison(self._series(race))
         return self._comparisons[race]
 
+    def _series(self, race: str | None) -> list[Series]:
+        by_requests: defaultdict[object, list[Series]] = defaultdict(list)
+        for run in self._runs:
+            if run.race not in (None, race):
+                continue
+            all_series = by_requests[*run.requests, run.race]
+            if run.begins_series or not all_series:
+                all_series.append([])
+            if not self._reference.doubled_stubs(run):
+                all_series[-1].append(self.own(run.changes))
+        return list(chain.from_iterable(by_requests.values()))
+
     def own(self, changes: Iterable[Change]) -> list[Change]:
-        """Return the changes that count for these requests."""
+        """Return the changes that are the work of these requests."""
         kept: list[Change] = []
-        for change in self._considered(changes):
-            # A stub can tell a repeated call by its idempotency key, but only if the body is the same.
-            if not self._is_others(change) and not (change.idempotency_key and change in kept):
+        for change in self._without_noise(changes):
+            # A real service drops a call that repeats both the idempotency key and the body of another.
+            is_deduplicated = change.idempotency_key and change in kept
+            if not (is_deduplicated or self._belongs_to_others(change)):
                 kept.append(change)
         return kept
 
-    def with_traits(self, changes: Sequence[Change]) -> list[Change]:
-        """Return these too, and the rows in which only a trait has changed."""
+    def own_with_traits(self, changes: Sequence[Change]) -> list[Change]:
+        """Return the `own` changes, and also the rows in which only a trait has changed."""
         rows = self._reference.without_ignored(each for each in changes if each.has_only_traits and not each.is_foreign)
         return self.own(changes) + [row for row in rows if not self.why_left_out(row)]
 
     def of_others(self, changes: Iterable[Change]) -> list[Change]:
         """Return the changes to rows of earlier requests that nothing explains."""
-        rows = self.comparison().without_clock(filter(self._is_others, self._considered(changes)))
-        return [row for row in rows if not (row.is_fleeting or (row.verb == "gone" and self.is_cache(row)))]
+        rows = [row for row in self._without_noise(changes) if self._belongs_to_others(row)]
+        unexplained = []
+        for row in self.comparison().without_clock(rows):
+            is_evicted = row.verb == "gone" and self.is_cache(row)
+            if not (row.is_fleeting or is_evicted):
+                unexplained.append(row)
+        return unexplained
 
     def why_left_out(self, change: Change) -> LeftOut | None:
-        if self._is_idle(change):
+        """Return why a change is noise, or None if it counts."""
+        if self._happens_when_idle(change):
             return LeftOut.IDLE
         if self._is_lease(change):
             return LeftOut.LEASE
-        if change.store == "redis" and "{id}" not in change.table and self._may_be_queue(change):
+        if self._may_be_queue(change):
             return LeftOut.QUEUE
-        if self._is_others(change):
-            in_reference_runs = (
-                row for reference_run in self._reference_runs for row in reference_run.changes if row.is_foreign
-            )
-            if _resembles(change, [*self._sometimes, *in_reference_runs]):
-                return LeftOut.NOT_ALWAYS
-        return LeftOut.LATE_WORK if self._may_be_late_work(change) else None
+        if self._belongs_to_others(change) and _resembles(change, self._harmless_foreign_changes):
+            return LeftOut.NOT_ALWAYS
+        if self._may_be_late_work(change):
+            return LeftOut.LATE_WORK
+        return None
 
-    def _considered(self, changes: Iterable[Change]) -> list[Change]:
+    def _without_noise(self, changes: Iterable[Change]) -> list[Change]:
         kept = self._reference.without_ignored(changes)
-        return [each for each in kept if not (each.has_only_traits or self.why_left_out(each))]
+        return [change for change in kept if not (change.has_only_traits or self.why_left_out(change))]
 
-    def _is_idle(self, change: Change) -> bool:
-        """A row with a request's ID is no heartbeat, unless the idle application writes rows with IDs too."""
-        has_id = change.is_foreign or (change.has_own_id and change.verb == "new")
-        return _resembles(change, (each for each in self._warm_up.idle_changes if each.is_foreign or not has_id))
+    def _happens_when_idle(self, change: Change) -> bool:
+        idle_changes = self._warm_up.idle_changes
+        has_request_id = change.is_foreign or (change.has_own_id and change.verb == "new")
+        if has_request_id:  # Such a row is no heartbeat, unless the idle application writes rows with IDs too.
+            idle_changes = _foreign(idle_changes)
+        return _resembles(change, idle_changes)
 
     def _is_lease(self, change: Change) -> bool:
-        """Its holder and its term change only in a takeover, which any fault may cause."""
+        """Return whether a row is a lease. Its holder and term change in a failover, which any fault may cause."""
+        if change.is_foreign or change.has_own_id:
+            return False
         leases = [name for service in self._warm_up.services.values() for name in service.leases]
-        return not (change.is_foreign or change.has_own_id) and is_among(change.table, leases)
+        return is_among(change.table, leases)
 
-    def _is_others(self, change: Change) -> bool:
-        return change.is_foreign and kind_of(change) not in self._shared
+    def _belongs_to_others(self, change: Change) -> bool:
+        return change.is_foreign and kind_of(change) not in self._shared_kinds
 
     def _may_be_late_work(self, change: Change) -> bool:
+        """Return whether a worker may have made this change for an earlier request."""
         if change.is_foreign:
-            return self._is_others(change) and not change.is_settled
-        is_old_row = change.verb != "new" and change.table not in self.tables and not change.has_own_id
-        return is_old_row and is_among(change.table, self.queues)
+            return self._belongs_to_others(change) and not change.is_settled
+        may_be_ours = change.verb == "new" or change.table in self.tables or change.has_own_id
+        return not may_be_ours and is_among(change.table, self.queues)
 
     # Queues and caches, as the traffic shows them.
 
     @cached_property
     def queues(self) -> set[str]:
-        """The tables and keys that a program polls, and through which a request hands work on. A gauge only reads."""
-        written = {name for request in self._warm_up.requests if request.is_async for name in request.writes}
+        """The tables and keys that a program polls, and that a request with work in the background writes.
+
+        Polling alone does not make a queue, because a program may poll a table only to report a metric.
+        """
+        written: set[str] = set()
+        for request in self._warm_up.requests:
+            if request.is_async:
+                written |= request.writes
         return written.intersection(self._warm_up.polled)
 
     def is_cache(self, change: Change) -> bool:
-        """Return whether a request that changes nothing makes this key again from a table, or none ever writes it."""
+        """Return whether a Redis key is a cache: a read-only request fills it from a table, or it is only read."""
         requests, tables = self._warm_up.requests, self._warm_up.tables
         if change.store != "redis" or not tables:
             return False
-        readers = [each for each in requests if is_among(change.table, each.reads)]
-        writers = [each for each in requests if is_among(change.table, each.writes)]
-        fillers = [each for each in readers if each in writers and each.is_safe]
+        readers = [request for request in requests if is_among(change.table, request.reads)]
+        writers = [request for request in requests if is_among(change.table, request.writes)]
+        fillers = [request for request in readers if request in writers and request.is_safe]
         if fillers:
-            return any(is_among(table, each.reads) for each in fillers for table in tables)
+            return any(is_among(table, request.reads) for request in fillers for table in tables)
         return bool(readers and not writers and change.expires)
 
     def _may_be_queue(self, change: Change) -> bool:
-        """A library of queues also has keys that no usual message names, and results or heartbeats that expire."""
-        users = self._users.get(change.table, set())
-        if not users or (change.expires and "worker" in users):
+        """Return whether a Redis key may belong to a job queue, such as that of Celery."""
+        if change.store != "redis" or "{id}" in change.table:
+            return False
+        # A queue library also has keys that no request uses, and results or heartbeats that expire.
+        roles = self._roles_by_key.get(change.table, set())
+        may_be_internal = not roles or (change.expires and "worker" in roles)
+        if may_be_internal:
             return bool(self._queue_keys)
         return change.table in self._queue_keys
 
     @cached_property
-    def _messages(self) -> list[UsualMessage]:
+    def _non_sql_messages(self) -> list[UsualMessage]:
         return [each for request in self._warm_up.requests for each in request.messages if not each.is_sql]
 
     @cached_property
-    def _users(self) -> dict[str, set[str]]:
+    def _roles_by_key(self) -> dict[str, set[str]]:
         """The roles of the programs that use each key."""
         roles = defaultdict(set)
-        for message in self._messages:
+        for message in self._non_sql_messages:
             for key in (*message.reads, *message.writes):
                 roles[key].add(self._warm_up.role_of(message.caller))
         return dict(roles)
@@ -261,29 +326,43 @@ class Scope:
     def _queue_keys(self) -> set[str]:
         """The keys at which work is handed on, and those that a script or a worker writes in one step with them."""
         polled = self._warm_up.polled if self._warm_up.has_worker else self.queues
-        keys = {key for key, roles in self._users.items() if key in polled or len(roles) > 1}
-        steps = [each.writes for each in self._messages if self._is_bookkeeping(each)]
-        while linked := {key for step in steps if not keys.isdisjoint(step) for key in step} - keys:
+        keys = {key for key, roles in self._roles_by_key.items() if key in polled or len(roles) > 1}
+        while linked := self._written_together_with(keys) - keys:
             keys |= linked
         return keys
 
-    def _is_bookkeeping(self, message: UsualMessage) -> bool:
-        return message.label.startswith("script") or self._warm_up.role_of(message.caller) == "worker"
+    def _written_together_with(self, keys: set[str]) -> set[str]:
+        written: set[str] = set()
+        for message in self._non_sql_messages:
+            is_bookkeeping = message.label.startswith("script") or self._warm_up.role_of(message.caller) == "worker"
+            if is_bookkeeping and not keys.isdisjoint(message.writes):
+                written.update(message.writes)
+        return written
 
 
-def _repeated_calls(reference_run: ReferenceRun) -> Counter[tuple[str, object]]:
-    calls = (each for each in reference_run.changes if CALL_LABEL in each.cells and not each.is_foreign)
-    counts: Counter[tuple[str, object]] = Counter(
-        (each.table, each.cells[CALL_LABEL]) for each in calls if not each.idempotency_key
-    )
-    return counts - Counter(set(counts))
+def _repeated_calls(run: ReferenceRun) -> Counter[tuple[str, object]]:
+    """Return how often a run repeats each call without an idempotency key, by the stub and the call's label."""
+    counts: Counter[tuple[str, object]] = Counter()
+    for change in run.changes:
+        is_own_call = CALL_LABEL in change.cells and not change.is_foreign
+        if is_own_call and not change.idempotency_key:
+            counts[change.table, change.cells[CALL_LABEL]] += 1
+    first_calls = Counter(counts.keys())
+    return counts - first_calls
 
 
-def _changes_of_others(reference_runs: list[ReferenceRun]) -> tuple[set[Kind], list[Change]]:
-    """Return the kinds of changes to rows of earlier requests that all reference runs have, and the other such changes."""
-    rows = [[row for row in reference_run.changes if row.is_foreign] for reference_run in reference_runs]
-    always = set.intersection(*(set(map(kind_of, each)) for each in rows or [[]]))
-    return always, [row for each in rows for row in each if kind_of(row) not in always]
+def _foreign(changes: Iterable[Change]) -> list[Change]:
+    return [change for change in changes if change.is_foreign]
+
+
+def _foreign_changes(runs: list[ReferenceRun]) -> tuple[set[Kind], list[Change]]:
+    """Return the kinds of changes to rows of earlier requests that every run has, and the other such changes."""
+    if not runs:
+        return set(), []
+    rows_by_run = [_foreign(run.changes) for run in runs]
+    always = set.intersection(*(kinds_of(rows) for rows in rows_by_run))
+    sometimes = [row for row in chain.from_iterable(rows_by_run) if kind_of(row) not in always]
+    return always, sometimes
 
 
 def _resembles(change: Change, others: Iterable[Change]) -> bool:

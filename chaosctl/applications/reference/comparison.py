@@ -1,31 +1,42 @@
-"""Compares the changes of a trial with those of a reference run, row by row.
+"""Which changes does a trial have that a reference run lacks, and the other way round?
 
-Even without a fault, no two requests write the same values. So each path of each table is compared in the first view
-on which all reference runs agree. If their numbers of rows differ, the table is *unsteady*, and only that number is checked.
+Even without a fault, no two requests write the same values. So each column is compared by the most exact projection on
+which all reference runs agree (`projections.py`). If `stock.count` went from 10 to 8 in one run and from 8 to 6 in the
+next, they agree on the difference, and a trial must lower it by 2 as well.
+
+If the reference runs do not even agree on the number of rows in a table, those rows are not compared here.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.applications.records.trials import Cell, Change, Store
-from chaosctl.applications.reference.projections import PRESENCE, Pair, View, short_step_s, views_for
+from chaosctl.applications.reference.projections import PRESENCE, Pair, Projection, projections_for, short_step_s
 from chaosctl.applications.reference.rows import ENTRIES
 
 MAX_CACHED_ROWS = 512
 """One verdict looks at each row dozens of times."""
 
 Kind = tuple[Store, str, str]
-"""The store, the table and the verb of a change."""
+"""The store, the table and the verb of a change, such as ("table", "orders", "new")."""
 
-_ReferenceRun = defaultdict[Kind, list[Change]]
+Signature = tuple[Kind, frozenset[tuple[str, object]]]
+"""The kind and the projected cells of a change. Two changes count as the same if their signatures are equal."""
+
+Series = list[list[Change]]
+"""The changes of each reference run that sent the same requests, with no restart in between."""
+
+ABSENT = object()
+"""Stands for a cell that a change does not have. None would not do, because it means NULL."""
 
 
 class Mismatch(NamedTuple):
-    """The changes that only the trial has, and those that only the reference run has."""
+    """The changes that only the trial has (`surplus`), and those that only the reference run has (`missing`)."""
 
     surplus: list[Change]
     missing: list[Change]
@@ -34,20 +45,43 @@ class Mismatch(NamedTuple):
     def changes(self) -> list[Change]:
         return self.surplus + self.missing
 
+    def plus(self, other: "Mismatch") -> "Mismatch":
+        return Mismatch(self.surplus + other.surplus, self.missing + other.missing)
+
     def without(self, changes: Iterable[Change]) -> "Mismatch":
-        identities = set(map(id, changes))  # Equal changes are different rows.
-        return Mismatch(*([each for each in side if id(each) not in identities] for side in self))
+        removed = list(changes)
+        return Mismatch(without_rows(self.surplus, removed), without_rows(self.missing, removed))
+
+
+def without_rows(rows: Iterable[Change], removed: Iterable[Change]) -> list[Change]:
+    """Return the rows without these very objects. Equality would not do, because two rows may change alike."""
+    identities = {id(row) for row in removed}
+    return [row for row in rows if id(row) not in identities]
 
 
 def kind_of(change: Change) -> Kind:
     return change.store, change.table, change.verb
 
 
-def by_kind(changes: Iterable[Change]) -> _ReferenceRun:
-    groups: _ReferenceRun = defaultdict(list)
+def kinds_of(changes: Iterable[Change]) -> set[Kind]:
+    return {kind_of(change) for change in changes}
+
+
+def tables_of(changes: Iterable[Change]) -> set[str]:
+    return {change.table for change in changes}
+
+
+def by_kind(changes: Iterable[Change]) -> defaultdict[Kind, list[Change]]:
+    groups = defaultdict(list)
     for change in changes:
         groups[kind_of(change)].append(change)
     return groups
+
+
+def new_value(change: Change, path: str) -> Cell:
+    """Return what a change has written at a path, or None if it has written nothing there."""
+    _old, new = change.cells.get(path, (None, None))
+    return new
 
 
 def cells_at(path: str, changes: Iterable[Change]) -> list[Pair]:
@@ -55,115 +89,142 @@ def cells_at(path: str, changes: Iterable[Change]) -> list[Pair]:
 
 
 class Comparison:
-    """Learns from series of reference runs. Within a series, the same requests were sent in the same order."""
+    """Infers from reference runs how to compare each column, and then compares changes in that way."""
 
-    def __init__(self, series: Sequence[Sequence[Sequence[Change]]]) -> None:
-        self._series = [list(map(by_kind, reference_runs)) for reference_runs in series]
-        self._stepping = {place for place in self._places() if self._has_fixed_step(*place)}
-        self._series = [
-            [by_kind(self.without_clock(reference_run)) for reference_run in reference_runs]
-            for reference_runs in series
-        ]
+    def __init__(self, all_series: Sequence[Series]) -> None:
+        # The first pass finds the times that requests move on purpose, so that the second can drop all other times.
+        self._series = [[by_kind(run) for run in series] for series in all_series]
+        self._times_with_fixed_step = {column for column in self._columns() if self._has_fixed_step(*column)}
+        self._series = [[by_kind(self.without_clock(run)) for run in series] for series in all_series]
 
-        kinds = {kind for reference_run in self._reference_runs() for kind in reference_run}
-        self.unsteady = {kind: list(map(len, self.rows(kind))) for kind in kinds if not self._agree(kind, len)}
-        """With the number of rows in each reference run."""
-        self.views = {place: self._best_view(*place) for place in self._places()}
-        """By kind and path. None for a path that only some reference runs change."""
-        self._cached_view = lru_cache(MAX_CACHED_ROWS)(self._view)
-
-    # Learning.
-
-    def rows(self, kind: Kind) -> list[list[Change]]:
-        """Return the changes of one kind in each reference run."""
-        return [reference_run.get(kind, []) for reference_run in self._reference_runs()]
-
-    def _reference_runs(self) -> list[_ReferenceRun]:
-        return [reference_run for reference_runs in self._series for reference_run in reference_runs]
-
-    def _places(self) -> set[tuple[Kind, str]]:
-        changes = (
-            change for reference_run in self._reference_runs() for rows in reference_run.values() for change in rows
-        )
-        return {(kind_of(change), path) for change in changes for path in change.cells}
-
-    def _agree(self, kind: Kind, measure: Callable[[list[Change]], object]) -> bool:
-        measured = (
-            [measure(reference_run.get(kind, [])) for reference_run in reference_runs]
-            for reference_runs in self._series
-        )
-        return all(each == results[0] for results in measured for each in results)
-
-    def _has_fixed_step(self, kind: Kind, path: str) -> bool:
-        has_step = any(short_step_s(*pair) for rows in self.rows(kind) for pair in cells_at(path, rows))
-        return has_step and self._agree(kind, _counter(short_step_s, path))
-
-    def _best_view(self, kind: Kind, path: str) -> View | None:
-        views = views_for([cells_at(path, rows) for rows in self.rows(kind)])
-        if path.endswith(ENTRIES):  # If they vary, other paths have their parts.
-            views = (view for view in views if view.is_whole)
-        return next((view for view in views if self._agree(kind, _counter(view.see, path))), None)
+        self.varying_counts: dict[Kind, list[int]] = {}
+        """For each kind of change whose number of rows varies: that number in each reference run."""
+        for kind in {kind for run in self._runs() for kind in run}:
+            if not self._runs_agree(kind, len):
+                self.varying_counts[kind] = [len(rows) for rows in self.rows_by_run(kind)]
+        self.projections = {column: self._best_projection(*column) for column in self._columns()}
+        """By kind and path. None for a path that only some reference runs change, and that is not compared."""
+        self._cached_project = lru_cache(MAX_CACHED_ROWS)(self._project)
 
     # Comparing.
 
-    def without_clock(self, changes: Iterable[Change]) -> list[Change]:
-        """Drop the times that only follow the clock, and the rows in which nothing else has changed."""
-        kept = []
-        for change in changes:
-            short = {path for path, pair in change.cells.items() if short_step_s(*pair)}
-            dropped = {path for path in short if (kind_of(change), path) not in self._stepping}
-            if not dropped:
-                kept.append(change)
-            elif cells := {path: pair for path, pair in change.cells.items() if path not in dropped}:
-                kept.append(replace(change, cells=cells))
-        return kept
+    def mismatch(self, actual: Sequence[Change], expected: Sequence[Change]) -> Mismatch:
+        return Mismatch(surplus=self.subtract(actual, expected), missing=self.subtract(expected, actual))
 
-    def is_whole(self, kind: Kind, path: str) -> bool:
-        """Return whether all of a value is compared."""
-        return (self.views.get((kind, path)) or PRESENCE).is_whole
-
-    def seen(self, change: Change) -> dict[str, object]:
-        """Return the cells of a change as they are compared."""
-        return self._cached_view(kind_of(change), tuple(change.cells.items())).copy()
-
-    def _view(self, kind: Kind, pairs: tuple[tuple[str, Pair], ...]) -> dict[str, object]:
-        cells = {self._known_path(kind, path): pair for path, pair in pairs}
-        views = {path: self.views.get((kind, path), PRESENCE) for path in cells}
-        return {path: view.see(*cells[path]) for path, view in views.items() if view}
-
-    def different_paths(self, found: Change, usual: Change) -> list[str]:
-        ours, theirs = self.seen(found), self.seen(usual)
-        return [path for path in ours | theirs if ours.get(path, ...) != theirs.get(path, ...)]
-
-    def compared(self, changes: Iterable[Change]) -> list[Change]:
-        steady = (change for change in self.without_clock(changes) if kind_of(change) not in self.unsteady)
-        return [change for change in steady if change.verb != "changed" or self.seen(change)]
-
-    def mismatch(self, found: Sequence[Change], usual: Sequence[Change]) -> Mismatch:
-        return Mismatch(self.without(found, usual), self.without(usual, found))
-
-    def without(self, changes: Sequence[Change], others: Sequence[Change]) -> list[Change]:
-        """Return the changes that are left if each of the others takes away one that looks the same."""
-        unmatched = Counter(map(self.signature, self.without_clock(others)))
+    def subtract(self, changes: Sequence[Change], others: Sequence[Change]) -> list[Change]:
+        """Return the changes that are left if each of the others takes away one with the same signature."""
+        unmatched = Counter(self.signature(other) for other in self.without_clock(others))
         left = []
-        for change in self.compared(changes):
+        for change in self.comparable(changes):
             signature = self.signature(change)
-            unmatched[signature] -= 1
-            if unmatched[signature] < 0:
+            if unmatched[signature]:
+                unmatched[signature] -= 1
+            else:
                 left.append(change)
         return left
 
+    def signature(self, change: Change) -> Signature:
+        return kind_of(change), frozenset(self.project(change).items())
+
+    def project(self, change: Change) -> dict[str, object]:
+        """Return the cells of a change as they are compared, such as {"count": Step(-2)} for a count of 10 -> 8."""
+        return self._cached_project(kind_of(change), tuple(change.cells.items())).copy()
+
+    def different_paths(self, actual: Change, expected: Change) -> list[str]:
+        ours, theirs = self.project(actual), self.project(expected)
+        return [path for path in ours | theirs if ours.get(path, ABSENT) != theirs.get(path, ABSENT)]
+
+    def comparable(self, changes: Iterable[Change]) -> list[Change]:
+        """Return the changes without those whose number varies, and without updates of which no cell is compared."""
+        steady = [change for change in self.without_clock(changes) if kind_of(change) not in self.varying_counts]
+        return [change for change in steady if change.verb != "changed" or self.project(change)]
+
+    def without_clock(self, changes: Iterable[Change]) -> list[Change]:
+        """Return the changes without times that only follow the clock, and without rows that have nothing else."""
+        kept = []
+        for change in changes:
+            cells = dict(change.cells)
+            for path, (old, new) in change.cells.items():
+                if short_step_s(old, new) and (kind_of(change), path) not in self._times_with_fixed_step:
+                    del cells[path]
+            if len(cells) == len(change.cells):
+                kept.append(change)
+            elif cells:
+                kept.append(replace(change, cells=cells))
+        return kept
+
+    def is_exact(self, kind: Kind, path: str) -> bool:
+        """Return whether the whole value at a path is compared. That is not so for a random ID, for example."""
+        projection = self.projections.get((kind, path))
+        return projection is not None and projection.is_exact
+
+    def _project(self, kind: Kind, pairs: tuple[tuple[str, Pair], ...]) -> dict[str, object]:
+        projected = {}
+        for path, (old, new) in pairs:
+            known_path = self._known_path(kind, path)
+            if projection := self.projections.get((kind, known_path), PRESENCE):
+                projected[known_path] = projection.apply(old, new)
+        return projected
+
     def _known_path(self, kind: Kind, path: str) -> str:
-        """Return the path of the reference runs for one with a random key that happens to look like the name of a field."""
-        if (kind, path) in self.views:
+        """Return the path as the reference runs have it, such as "doc.*.count" for "doc.abcdef.count".
+
+        The two differ if a random key of a JSON object happens to look like the name of a field.
+        """
+        if (kind, path) in self.projections:
             return path
         names = path.split(".")
-        others = (".".join([*names[:position], "*", *names[position + 1 :]]) for position in range(1, len(names)))
-        return next((each for each in others if (kind, each) in self.views), path)
+        for position in range(1, len(names)):
+            with_wildcard = ".".join([*names[:position], "*", *names[position + 1 :]])
+            if (kind, with_wildcard) in self.projections:
+                return with_wildcard
+        return path
 
-    def signature(self, change: Change) -> tuple[Kind, frozenset[tuple[str, object]]]:
-        return kind_of(change), frozenset(self.seen(change).items())
+    # What the reference runs show.
 
+    def rows_by_run(self, kind: Kind) -> list[list[Change]]:
+        """Return the changes of one kind in each reference run."""
+        return [run.get(kind, []) for run in self._runs()]
 
-def _counter(see: Callable[[Cell, Cell], object], path: str) -> Callable[[list[Change]], object]:
-    return lambda changes: Counter(see(*pair) for pair in cells_at(path, changes))
+    def reference_rows(self, kind: Kind) -> list[Change]:
+        """Return the changes of one kind in all reference runs together."""
+        return list(chain.from_iterable(self.rows_by_run(kind)))
+
+    def _runs(self) -> Iterable[dict[Kind, list[Change]]]:
+        return chain.from_iterable(self._series)
+
+    def _columns(self) -> set[tuple[Kind, str]]:
+        columns: set[tuple[Kind, str]] = set()
+        for run in self._runs():
+            for change in chain.from_iterable(run.values()):
+                columns.update((kind_of(change), path) for path in change.cells)
+        return columns
+
+    def _best_projection(self, kind: Kind, path: str) -> Projection | None:
+        """Return the most exact projection on which the reference runs agree, if any."""
+        cells_by_run = [cells_at(path, rows) for rows in self.rows_by_run(kind)]
+        for projection in projections_for(cells_by_run):
+            if path.endswith(ENTRIES) and not projection.is_exact:
+                continue  # The other paths of the column already compare the parts of its entries.
+            if self._runs_agree_at(kind, path, projection.apply):
+                return projection
+        return None
+
+    def _has_fixed_step(self, kind: Kind, path: str) -> bool:
+        """Return whether every run moves a time by the same short step, as in "extend by five minutes"."""
+        has_step = any(short_step_s(old, new) for old, new in cells_at(path, self.reference_rows(kind)))
+        return has_step and self._runs_agree_at(kind, path, short_step_s)
+
+    def _runs_agree_at(self, kind: Kind, path: str, project: Callable[[Cell, Cell], object]) -> bool:
+        def projected_values(rows: list[Change]) -> Counter[object]:
+            return Counter(project(old, new) for old, new in cells_at(path, rows))
+
+        return self._runs_agree(kind, projected_values)
+
+    def _runs_agree(self, kind: Kind, measure: Callable[[list[Change]], object]) -> bool:
+        """Return whether the rows of one kind measure the same in all runs of each series."""
+        for series in self._series:
+            results = [measure(run.get(kind, [])) for run in series]
+            if any(result != results[0] for result in results):
+                return False
+        return True

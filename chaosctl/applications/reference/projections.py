@@ -1,19 +1,22 @@
-"""The ways to compare one value. A *view* turns an old and a new cell into what must be equal.
+"""In which ways can one value be compared, if no two requests write quite the same?
 
-view          example                                    sees
-difference    stock.count: 10 -> 8                       -2
-members.paid_until: 1 May -> 1 June        one month
-value         orders.state                               "paid"
-tokens.expires                             in one hour
-words         notes.text: "order 17 costs -5"            "order", "costs" and "-5"
-growth        notes.text: "a b" -> "a b c"               one more word
-presence      orders.id                                  any value
+A *projection* reduces the old and the new value of a cell to the part that must be equal. The most exact come first:
+
+    projection    example                                   keeps
+    months        members.paid_until: 1 May -> 1 June       one month
+    difference    stock.count: 10 -> 8                      -2
+    value         orders.state                              "paid"
+                  tokens.expires                            in one hour
+    words         notes.text: "order 17 costs -5"           "order", "costs" and "-5"
+    growth        notes.text: "a b" -> "a b c"              one more word
+    presence      orders.id                                 that there is a value
 """
 
 from calendar import monthrange
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
+from itertools import chain
 from math import floor, log10
 from typing import NamedTuple
 
@@ -21,16 +24,17 @@ from chaosctl.applications.records.trials import Cell, Moment
 from chaosctl.applications.reference.rows import DAY_S, TOLERANCE_S, WORD
 
 Pair = tuple[Cell, Cell]
+"""The old and the new value of a cell."""
 
 LONG_STEP_S = 1800
 """A time that follows the clock, such as a sliding expiry, moves by less between two requests."""
 
 
-class View(NamedTuple):
-    """A way to compare. One that is not `is_whole` leaves a part of the value out."""
+class Projection(NamedTuple):
+    """A way to compare. One that is not `is_exact` leaves a part of the value out."""
 
-    see: Callable[[Cell, Cell], object]
-    is_whole: bool = False
+    apply: Callable[[Cell, Cell], object]
+    is_exact: bool = False
 
 
 class Step(NamedTuple):
@@ -39,30 +43,39 @@ class Step(NamedTuple):
     size: float
 
 
-PRESENCE = View(lambda _old, new: new is not None)
+PRESENCE = Projection(lambda _old, new: new is not None)
 
 
-def views_for(reference_runs: Sequence[Sequence[Pair]]) -> Iterator[View]:
-    """Yield the views for a path that has these cells in each reference run, the most exact first."""
-    pairs = [pair for reference_run in reference_runs for pair in reference_run]
-    times = _Times(reference_runs)
-    if all(_by_months(*pair) for pair in pairs):
-        yield View(_by_months, is_whole=True)
+def projections_for(cells_by_run: Sequence[Sequence[Pair]]) -> Iterator[Projection]:
+    """Yield the projections for a path that has these cells in each reference run, the most exact first."""
+    pairs = list(chain.from_iterable(cells_by_run))
+    times = _KnownTimes(cells_by_run)
+    if all(_by_months(old, new) for old, new in pairs):
+        yield Projection(_by_months, is_exact=True)
     # A shared counter may have the same value in all reference runs, and drift later. So its difference comes first.
-    yield View(times.by_difference, is_whole=True)
-    yield View(times.by_value, is_whole=True)
+    yield Projection(times.by_difference, is_exact=True)
+    yield Projection(times.by_value, is_exact=True)
     if all(isinstance(new, str) for _old, new in pairs):
-        words = [
-            {word for pair in reference_run for word in _added_words(*pair)}
-            for reference_run in reference_runs
-            if reference_run
-        ]
-        constant = frozenset(set.intersection(*words))
-        if not all(_is_replaced(*pair) for pair in pairs):  # Another name may have any number of words.
-            yield View(lambda old, new: (_by_growth(old, new), constant.intersection(_added_words(old, new))))
-        yield View(lambda old, new: (bool(new), constant.intersection(_added_words(old, new))))
-        yield View(_by_growth)
+        yield from _text_projections(cells_by_run)
     yield PRESENCE
+
+
+def _text_projections(cells_by_run: Sequence[Sequence[Pair]]) -> Iterator[Projection]:
+    words_by_run = [_all_added_words(cells) for cells in cells_by_run if cells]
+    constant_words = frozenset(set.intersection(*words_by_run))
+
+    def by_growth_and_words(old: Cell, new: Cell) -> object:
+        return _by_growth(old, new), constant_words.intersection(_added_words(old, new))
+
+    def by_words(old: Cell, new: Cell) -> object:
+        return bool(new), constant_words.intersection(_added_words(old, new))
+
+    # A text that replaces the old one, such as another name, may have any number of words.
+    is_always_replaced = all(_is_replaced(old, new) for old, new in chain.from_iterable(cells_by_run))
+    if not is_always_replaced:
+        yield Projection(by_growth_and_words)
+    yield Projection(by_words)
+    yield Projection(_by_growth)
 
 
 def step_s(old: Cell, new: Cell) -> float | None:
@@ -71,63 +84,86 @@ def step_s(old: Cell, new: Cell) -> float | None:
 
 
 def short_step_s(old: Cell, new: Cell) -> float | None:
-    """Return the step of a time if the clock alone could explain it."""
-    step = step_s(old, new)
-    if not (step and isinstance(old, Moment) and isinstance(new, Moment)) or _is_on_the_minute(old, new):
+    """Return the step of a time if the clock alone could explain it, and otherwise None."""
+    if not (isinstance(old, Moment) and isinstance(new, Moment)):
         return None
-    leaves_the_present = old.ahead_s <= 1 and new.ahead_s > 2 * TOLERANCE_S
-    return step if abs(step) < LONG_STEP_S and not leaves_the_present else None
+    step = step_s(old, new)
+    if not step or abs(step) >= LONG_STEP_S:
+        return None
+    jumps_into_future = old.ahead_s <= 1 and new.ahead_s > 2 * TOLERANCE_S
+    if jumps_into_future or _is_on_the_minute(old, new):
+        return None
+    return step
 
 
-def fixed_times(reference_runs: Sequence[Sequence[Pair]]) -> set[float]:
-    """Return the times that each reference run writes, although the clock would have given another. "Now" is never one."""
-    moments = [
-        {new.at_s: new for _old, new in reference_run if isinstance(new, Moment)}
-        for reference_run in reference_runs
-        if reference_run
-    ]
+def _fixed_times(cells_by_run: Sequence[Sequence[Pair]]) -> set[float]:
+    """Return the times that all reference runs write whatever the clock says, such as the start of a concert."""
+    moments_by_run = [_new_moments(cells) for cells in cells_by_run if cells]
+    if len(moments_by_run) < 2:
+        return set()
+    first, *others = [{moment.at_s: moment for moment in moments} for moments in moments_by_run]
     fixed = set()
-    for at_s in set.intersection(*map(set, moments)) if len(moments) > 1 else ():
-        ahead_s = [each[at_s].ahead_s for each in moments]
-        if abs(ahead_s[0]) > TOLERANCE_S and (at_s % 60 == 0 or max(ahead_s) - min(ahead_s) > 2):
+    for at_s in set(first).intersection(*others):
+        distances_s = [run[at_s].ahead_s for run in (first, *others)]
+        is_now = abs(first[at_s].ahead_s) <= TOLERANCE_S
+        has_clock_moved = max(distances_s) - min(distances_s) > 2
+        if not is_now and (has_clock_moved or _is_on_the_minute(first[at_s])):
             fixed.add(at_s)
     return fixed
 
 
+def _new_moments(pairs: Sequence[Pair]) -> list[Moment]:
+    return [new for _old, new in pairs if isinstance(new, Moment)]
+
+
 def _is_on_the_minute(*cells: Cell) -> bool:
-    """Return whether these are times as a calendar has them, and a clock hardly ever."""
+    """Return whether these are times without seconds, which come from a calendar and hardly ever from a clock."""
     return all(isinstance(cell, Moment) and cell.at_s % 60 == 0 for cell in cells)
 
 
-class _Times:
-    """No two requests write the same time. So these views replace it by the first of the reference runs' that is near."""
+class _KnownTimes:
+    """The two exact projections. They round a time to a near one of the reference runs, because no two are equal."""
 
-    def __init__(self, reference_runs: Sequence[Sequence[Pair]]) -> None:
-        pairs, fixed = [pair for reference_run in reference_runs for pair in reference_run], fixed_times(reference_runs)
-        self._moments = [new for _old, new in pairs if isinstance(new, Moment) and new.at_s not in fixed]
-        self._dates = [new for _old, new in pairs if isinstance(new, Moment) and new.at_s % DAY_S == 0]
-        self._steps_s = [step for pair in pairs if (step := step_s(*pair)) and not short_step_s(*pair)]
+    def __init__(self, cells_by_run: Sequence[Sequence[Pair]]) -> None:
+        pairs = list(chain.from_iterable(cells_by_run))
+        moments = _new_moments(pairs)
+        fixed = _fixed_times(cells_by_run)
+        self._relative_times = [moment for moment in moments if moment.at_s not in fixed]
+        self._dates = [moment for moment in moments if moment.at_s % DAY_S == 0]
+        self._long_steps_s: list[float] = []
+        for old, new in pairs:
+            step = step_s(old, new)
+            if step and not short_step_s(old, new):
+                self._long_steps_s.append(step)
 
     def by_difference(self, old: Cell, new: Cell) -> object:
+        """Return by how much a number or a time has moved. For any other cell, return its value."""
         if isinstance(old, float) and isinstance(new, float):
-            decimals = 15 - len(f"{max(abs(old), abs(new)):.0f}")  # A float has 15 reliable digits.
-            wanted = max(6, 2 - floor(log10(abs(new - old) or 1)))  # Even the smallest step keeps three.
-            return Step(round(new - old, min(wanted, max(0, decimals))))
-        if step := step_s(old, new):
-            near = (known for known in self._steps_s if abs(known - step) < TOLERANCE_S)
-            return step if _is_on_the_minute(old, new) else next(near, step)
-        return self.by_value(old, new)
+            whole_digits = len(f"{max(abs(old), abs(new)):.0f}")
+            reliable_decimals = max(0, 15 - whole_digits)  # A float has 15 reliable digits.
+            wanted_decimals = max(6, 2 - floor(log10(abs(new - old) or 1)))  # The smallest step keeps three digits.
+            return Step(round(new - old, min(wanted_decimals, reliable_decimals)))
+        step = step_s(old, new)
+        if not step:
+            return self.by_value(old, new)
+        if _is_on_the_minute(old, new):
+            return step
+        for known in self._long_steps_s:
+            if abs(known - step) < TOLERANCE_S:
+                return known
+        return step
 
     def by_value(self, _old: Cell, new: Cell) -> object:
-        if isinstance(new, Moment):
-            for known in self._dates:
-                if known.at_s == new.at_s or _is_same_date_a_day_later(known, new):
-                    return known
-            for known in self._moments:
-                if known.at_s == new.at_s or abs(known.ahead_s - new.ahead_s) < TOLERANCE_S:
-                    return known
-            return Moment(new.at_s, 0)
-        return new
+        """Return the new value. Two times count as equal if both mean "today", or "in one hour", for example."""
+        if not isinstance(new, Moment):
+            return new
+        for known in self._dates:
+            if known.at_s == new.at_s or _is_same_date_a_day_later(known, new):
+                return known
+        for known in self._relative_times:
+            if known.at_s == new.at_s or abs(known.ahead_s - new.ahead_s) < TOLERANCE_S:
+                return known
+        return Moment(new.at_s, 0)
 
 
 def _is_same_date_a_day_later(known: Moment, new: Moment) -> bool:
@@ -144,12 +180,15 @@ def _by_months(old: Cell, new: Cell) -> int | None:
         start, end = (datetime.fromtimestamp(0, UTC) + timedelta(seconds=each.at_s) for each in (old, new))
     except OverflowError:
         return None
-    is_whole = (min(start.day, monthrange(end.year, end.month)[1]), start.time()) == (end.day, end.time())
-    return 12 * (end.year - start.year) + end.month - start.month if is_whole else None
+    _weekday, last_day = monthrange(end.year, end.month)
+    same_day = min(start.day, last_day)  # One month after 31 May is 30 June.
+    if end.day != same_day or end.time() != start.time():
+        return None
+    return 12 * (end.year - start.year) + end.month - start.month
 
 
 def _by_growth(old: Cell, new: Cell) -> object:
-    """The length of a new text is not compared: a random token has any number of words."""
+    """Return how many words a text has gained. A new text only has to be there, since a token has any length."""
     if isinstance(old, str) and isinstance(new, str):
         return "words", len(WORD.findall(new)) - len(WORD.findall(old))  # A bare 0 would equal False.
     return bool(new)
@@ -157,6 +196,10 @@ def _by_growth(old: Cell, new: Cell) -> object:
 
 def _is_replaced(old: Cell, new: Cell) -> bool:
     return bool(old and new) and set(WORD.findall(str(old))).isdisjoint(WORD.findall(str(new)))
+
+
+def _all_added_words(pairs: Sequence[Pair]) -> set[str]:
+    return {word for old, new in pairs for word in _added_words(old, new)}
 
 
 def _added_words(old: Cell, new: Cell) -> Counter[str]:

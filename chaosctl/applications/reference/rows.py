@@ -1,16 +1,18 @@
-"""Turns a row, before and after, into a `Change` that can be compared with that of another request, and stored.
+"""How does a row, before and after a request, become a `Change` that can be compared with that of another request?
+
+The row is flattened into *cells*, each under a *path*, and the IDs of requests are taken out. For example,
 
     {"doc": {"tags": ["b", "a"], "owner": "u7f3...", "at": 1798000000}}
 
-becomes these cells: doc.tags.length = 2, doc.tags[] = "a b", doc.owner = "<id>", and a `Moment` in doc.at.
-The change also has doc.(entries). It keeps together what an item of an array has, or a key that is data.
+becomes doc.tags.length = 2, doc.tags[] = "a b", doc.owner = "<id>", and a `Moment` in doc.at. Flattening forgets which
+values belong to one item of an array, so a further cell, doc.(entries), has a checksum for each item.
 
-`Redactor` then replaces texts by digests, because they may be passwords or tokens.
+A *trait* is a fact about the change that its cells leave out, such as the primary key of the row or the order of the
+tags. Traits are weaker evidence than cells, so the oracle compares them apart (`oracle/rules/traits.py`).
 """
 
 import json
 import re
-import secrets
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -18,12 +20,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import StrEnum
-from hashlib import blake2b
 from itertools import product
 from math import fsum
 from zlib import crc32
-
-from msgspec.structs import replace
 
 from chaosctl.applications.records.trials import TIME, Cell, Change, Moment, Store
 from chaosctl.support.masking import mask
@@ -58,17 +57,14 @@ _ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 _DAY = re.compile(r"\d{4}-\d\d-\d\d")
 _AMOUNT = re.compile(r"([-+]?)[$€£]?(\d{1,30}(?:\.\d+)?)(?: ?[^\d\s]{1,8})?")
-_WORD_WITH_SIGNS = re.compile(rf"{ID}|{TIME}|[^\w<]*\w+|[^\w<]+|<")
+WORD_WITH_SIGNS = re.compile(rf"{ID}|{TIME}|[^\w<]*\w+|[^\w<]+|<")
 _FIELD = re.compile(r"[A-Za-z_$@(][A-Za-z_ .)\[\]-]{0,39}\d{0,2}")
 """Any other key of a JSON object is data, such as an ID."""
-_TOKEN = re.compile(
-    r"(?<![\w+-])"  # Trying each position within a word would take quadratic time.
-    r"(?:(?=[\w+-]*\d[\w+-]*\d)[\w+-]{16,}|(?=[\w+-]*[a-z][A-Z])(?![A-Za-z]*(?:Error|Exception))[\w+-]{24,})"
-)
-_STATE = re.compile(r"[A-Za-z][A-Za-z_ -]{0,23}")
 
 Row = Mapping[str, object]
 _Leaves = dict[str, list[Cell]]
+_Entry = tuple[tuple[str, ...], float]
+"""The text and the IDs of an entry, and its amount: 3 for {"u7f3...": 3}, and 1 for anything but such a number."""
 
 
 class Trait(StrEnum):
@@ -83,21 +79,25 @@ class Trait(StrEnum):
 
 @dataclass(frozen=True)
 class Flattener:
-    """Knows the IDs of the requests under test and of all requests so far, and their start in seconds since 1970."""
+    """Makes the changes of one trial or reference run."""
 
     own_ids: Collection[str]
+    """The IDs of the requests under test."""
     all_ids: Collection[str]
+    """Those of all requests so far."""
     now_s: float
+    """When the requests under test began, in seconds since 1970."""
     unsettled_ids: Collection[str] = ()
-    """Those of earlier requests whose work may still come."""
+    """The IDs of earlier requests whose work may still come."""
 
     def change(self, store: Store, table: str, old: Row | None, new: Row | None) -> Change | None:
         """Return how a row has changed, or None if only the clock has."""
         cells = {} if new is None else self._changed_cells(old or {}, new)
         traits = dict(self._new_traits(old or {}, new or {}))
-        if old is not None and new is not None and not (cells or traits):
+        is_update = old is not None and new is not None
+        if is_update and not (cells or traits):
             return None
-        if old and store == "table":  # A Redis key has its name.
+        if old and store == "table":  # A Redis key needs none, because its name tells which one it is.
             traits |= self._old_traits(old, cells)
         ids = set(self._ids_in((old, new)))
         has_own_id = not ids.isdisjoint(self.own_ids)
@@ -116,21 +116,30 @@ class Flattener:
     def paired(self, gone: Sequence[Row], new: Sequence[Row]) -> list[tuple[Row | None, Row | None]]:
         """Return the old and the new version of each row, for a table without a primary key.
 
-        An UPDATE there looks like one row that is gone and one that is new. So the most similar two are one row, unless
-        they belong to different requests.
+        An UPDATE there looks like one row that is gone and one that is new, so the most similar two count as one row.
         """
-        old_ids, new_ids = ([set(self._ids_in(row)) for row in side] for side in (gone, new))
-        likeness = {}
-        for was, now in product(range(len(gone)), range(len(new))) if len(gone) * len(new) <= MAX_PAIRS else ():
-            if old_ids[was] <= new_ids[now] or new_ids[now] <= old_ids[was]:
-                are_equal = [value == new[now].get(column) for column, value in gone[was].items()]
-                likeness[was, now] = old_ids[was] == new_ids[now], sum(are_equal), are_equal
-        olds, news = dict(enumerate(gone)), dict(enumerate(new))
+        unpaired_old, unpaired_new = dict(enumerate(gone)), dict(enumerate(new))
         pairs: list[tuple[Row | None, Row | None]] = []
-        for was, now in sorted(likeness, key=likeness.__getitem__, reverse=True):
-            if was in olds and now in news:
-                pairs.append((olds.pop(was), news.pop(now)))
-        return [*pairs, *((row, None) for row in olds.values()), *((None, row) for row in news.values())]
+        for old_index, new_index in self._likely_pairs(gone, new):
+            if old_index in unpaired_old and new_index in unpaired_new:
+                pairs.append((unpaired_old.pop(old_index), unpaired_new.pop(new_index)))
+        pairs += [(row, None) for row in unpaired_old.values()]
+        pairs += [(None, row) for row in unpaired_new.values()]
+        return pairs
+
+    def _likely_pairs(self, gone: Sequence[Row], new: Sequence[Row]) -> list[tuple[int, int]]:
+        """Return the indexes of each two rows that may be versions of one, the most similar first."""
+        if len(gone) * len(new) > MAX_PAIRS:
+            return []
+        ids_of_gone = [set(self._ids_in(row)) for row in gone]
+        ids_of_new = [set(self._ids_in(row)) for row in new]
+        similarity = {}
+        for (old_index, old_ids), (new_index, new_ids) in product(enumerate(ids_of_gone), enumerate(ids_of_new)):
+            may_be_of_one_request = old_ids <= new_ids or new_ids <= old_ids
+            if may_be_of_one_request:
+                are_equal = [value == new[new_index].get(column) for column, value in gone[old_index].items()]
+                similarity[old_index, new_index] = old_ids == new_ids, sum(are_equal), are_equal
+        return sorted(similarity, key=lambda pair: similarity[pair], reverse=True)
 
     def cells(self, row: Row) -> dict[str, Cell]:
         """Return the values by path. Those of an array are sorted, because a race may change their order."""
@@ -140,18 +149,20 @@ class Flattener:
         return _ANY_ID.sub(lambda found: symbol if found[0] in self.all_ids else found[0], text)
 
     def _ids_in(self, value: object) -> list[str]:
-        return sorted(filter(self.all_ids.__contains__, _ANY_ID.findall(repr(value))))
+        return sorted(each for each in _ANY_ID.findall(repr(value)) if each in self.all_ids)
 
     def _text(self, value: object) -> str:
         """Return a value without its IDs, times and order."""
         return ", ".join(sorted(f"{path}{leaf}" for path, leaf in self._leaves("", value, depth=0)))
 
     def _old_traits(self, old: Row, cells: dict[str, tuple[Cell, Cell]]) -> Iterator[tuple[str, str]]:
+        """Yield the old values of a row, because they tell which row an update or a delete has hit."""
         for column, value in old.items():
             if not (column in cells and isinstance(value, int | float)):  # A counter may start anywhere.
                 yield Trait.OLD + column, self._text(value)
 
     def _new_traits(self, old: Row, new: Row) -> Iterator[tuple[str, str]]:
+        """Yield the order of each array that has changed, and the new times within each column."""
         for column, value in new.items():
             if value == old.get(column):
                 continue
@@ -159,62 +170,86 @@ class Flattener:
             for path, items in _arrays(column, value, depth=0):
                 if len(items) > 1 and items != before.get(path):
                     yield Trait.ORDER + path, self._order(before.get(path, []), items)
-            if times := Counter(self._blurred_times(value)) - Counter(self._blurred_times(old.get(column))):
+            if times := Counter(self._embedded_times(value)) - Counter(self._embedded_times(old.get(column))):
                 yield Trait.TIMES + column, str(sorted(times))
 
     def _order(self, old: list[object], new: list[object]) -> str:
-        """Return the items that an array has gained, and all of them if the others have changed places."""
-        before, after = (dict.fromkeys(map(repr, items)) for items in (old, new))
-        has_moved = list(filter(after.__contains__, before)) != list(filter(before.__contains__, after))
-        return str([self._text(item) for item in new if has_moved or repr(item) not in before])
+        """Return the items that an array has gained, or all items if the old ones have changed places."""
+        before = dict.fromkeys(repr(item) for item in old)
+        after = dict.fromkeys(repr(item) for item in new)
+        old_order = [item for item in before if item in after]
+        new_order = [item for item in after if item in before]
+        if old_order != new_order:
+            return str([self._text(item) for item in new])
+        return str([self._text(item) for item in new if repr(item) not in before])
 
-    def _blurred_times(self, value: object) -> list[float]:
-        """Return the times within a text, and the numbers that only look like one. "Now" is none of them."""
+    def _embedded_times(self, value: object) -> list[float]:
+        """Return the times within a text, or a number that looks like a time, except for those that mean "now"."""
         if isinstance(value, str) and _DATE.fullmatch(value):
             return []
-        cells = map(self._cell, [value] if isinstance(value, int | float) else _DATE.findall(str(value)))
+        candidates = [value] if isinstance(value, int | float) else _DATE.findall(str(value))
+        cells = [self._cell(candidate) for candidate in candidates]
         return [cell.at_s for cell in cells if isinstance(cell, Moment) and abs(cell.ahead_s) > TOLERANCE_S]
 
     def _changed_cells(self, old: Row, new: Row) -> dict[str, tuple[Cell, Cell]]:
-        leaves = self._leaves_by_path(old), self._leaves_by_path(new)
-        before, after = map(_as_cells, leaves)
+        """Return the old and the new value at each path that differs."""
+        old_leaves, new_leaves = self._leaves_by_path(old), self._leaves_by_path(new)
+        before, after = _as_cells(old_leaves), _as_cells(new_leaves)
         pairs = {path: (before.get(path), after.get(path)) for path in before | after}
         cells = {path: _without_kept_text(*pair) for path, pair in pairs.items() if _has_changed(*pair)}
         cells |= _steps_in_texts(cells)
-        cells |= _lost_and_gained(cells, *leaves)
+        cells |= _lost_and_gained(cells, old_leaves, new_leaves)
         cells |= self._changed_entries(old, new)
-        for column in filter(pairs.__contains__, old):  # Two owners have the same cell, and so have NULL and {}.
-            was, now = ((row.get(column) is None, self._ids_in(row.get(column))) for row in (old, new))
-            if was != now and not any(path.startswith((f"{column}.", f"{column}[")) for path in cells):
-                cells[column] = pairs[column]
+        for column in old:
+            if column in pairs and self._has_hidden_change(old[column], new.get(column)):
+                shows_in_inner_path = any(path.startswith((f"{column}.", f"{column}[")) for path in cells)
+                if not shows_in_inner_path:
+                    cells[column] = pairs[column]
         return cells
 
-    def _changed_entries(self, old: Row, new: Row) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
-        """Yield for each column a word per entry that has come, gone or moved."""
-        for column, value in new.items():
-            moves: defaultdict[tuple[str, ...], list[float]] = defaultdict(list)
-            for sign, side in ((-1, old.get(column)), (1, value)):
-                for entry, amount in self._entries(side, depth=0):
-                    moves[entry].append(sign * amount)
-            steps = ((entry[0], round(fsum(amounts), 4)) for entry, amounts in moves.items())
-            if words := sorted(f"0x{crc32(ascii(each).encode()):x}" for each in steps if each[1]):
-                yield f"{column}{ENTRIES}", (None, " ".join(words))
+    def _has_hidden_change(self, old: object, new: object) -> bool:
+        """Return whether a value has changed in a way that flattening hides: to another ID, or from NULL to {}."""
+        return (old is None) != (new is None) or self._ids_in(old) != self._ids_in(new)
 
-    def _entries(self, value: object, depth: int) -> Iterator[tuple[tuple[str, ...], float]]:
-        """Yield each entry as a text and its IDs, with 1 or with the number that it has under its key."""
+    def _changed_entries(self, old: Row, new: Row) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
+        """Yield the cell "(entries)" of each column: a checksum for each entry that has come, gone or changed."""
+        for column, value in new.items():
+            amounts_by_entry: defaultdict[tuple[str, ...], list[float]] = defaultdict(list)
+            for entry, amount in self._entries(old.get(column), depth=0):
+                amounts_by_entry[entry].append(-amount)
+            for entry, amount in self._entries(value, depth=0):
+                amounts_by_entry[entry].append(amount)
+
+            checksums = []
+            for (text, *_ids), amounts in amounts_by_entry.items():
+                step = round(fsum(amounts), 4)
+                if step:
+                    checksums.append(hex(crc32(ascii((text, step)).encode())))
+            if checksums:
+                yield f"{column}{ENTRIES}", (None, " ".join(sorted(checksums)))
+
+    def _entries(self, value: object, depth: int) -> Iterator[_Entry]:
+        """Yield each item of an array, and each member of an object whose key is data and not the name of a field."""
         value = _parsed(value)
-        items = [(None, item) for item in value] if isinstance(value, list) else []
-        for key, inner in value.items() if isinstance(value, dict) and depth < MAX_DEPTH else items:
-            if key is not None and _is_field(key):
-                yield from self._entries(inner, depth + 1)
-                continue
-            leaves, name = list(self._leaves("", inner, depth + 1)), str(self._cell(key))
-            ids = self._ids_in((key, inner))
-            match leaves:
-                case [("", float(number))] if key is not None:
-                    yield (name, *ids), number
-                case _:
-                    yield (f"{name} {sorted(f'{path} {leaf}' for path, leaf in leaves)}", *ids), 1
+        if isinstance(value, list):
+            for item in value:
+                yield self._entry(None, item, depth + 1)
+        elif isinstance(value, dict) and depth < MAX_DEPTH:
+            for key, inner in value.items():
+                if key is not None and _is_field(key):
+                    yield from self._entries(inner, depth + 1)
+                else:
+                    yield self._entry(key, inner, depth + 1)
+
+    def _entry(self, key: str | None, value: object, depth: int) -> _Entry:
+        name = str(self._cell(key))
+        ids = self._ids_in((key, value))
+        match list(self._leaves("", value, depth)):
+            case [("", float(number))] if key is not None:
+                return (name, *ids), number
+            case leaves:
+                content = sorted(f"{path} {leaf}" for path, leaf in leaves)
+                return (f"{name} {content}", *ids), 1
 
     def _leaves_by_path(self, row: Row) -> _Leaves:
         leaves: _Leaves = {}
@@ -224,6 +259,7 @@ class Flattener:
         return leaves
 
     def _leaves(self, path: str, value: object, depth: int) -> Iterator[tuple[str, Cell]]:
+        """Yield each plain value within a JSON value, with its path. All items of an array share one path."""
         value = _parsed(value)
         if isinstance(value, dict) and depth < MAX_DEPTH:
             for key, inner in value.items():
@@ -236,15 +272,16 @@ class Flattener:
             yield path, self._cell(value)
 
     def _cell(self, value: object) -> Cell:
+        """Return a plain value as a number, a time, or a text without IDs. A number within a year of now is a time."""
         if value is None:
             return None
         if isinstance(value, bool):
             return str(value).lower()
         if isinstance(value, int | float) and abs(value) < 2**64:  # That excludes NaN too.
-            in_seconds = (value / 1000**unit for unit in range(4))  # From s, ms, us or ns.
-            at_s = next((each for each in in_seconds if abs(each - self.now_s) < YEAR_S), None)
-            if at_s is not None:
-                return self._moment(at_s)
+            for units_per_second in (1, 10**3, 10**6, 10**9):
+                at_s = value / units_per_second
+                if abs(at_s - self.now_s) < YEAR_S:
+                    return self._moment(at_s)
             if isinstance(value, float) or abs(value) < 2**53:  # A float would lose the last digits of a longer one.
                 return float(value)
         text = str(value)
@@ -270,38 +307,50 @@ def _arrays(path: str, value: object, depth: int) -> Iterator[tuple[str, list[ob
     if isinstance(value, list):
         yield path, value
     elif isinstance(value, dict) and depth < MAX_DEPTH:
-        for key in filter(_is_field, value):
-            yield from _arrays(f"{path}.{key}", value[key], depth + 1)
+        for key, inner in value.items():
+            if _is_field(key):
+                yield from _arrays(f"{path}.{key}", inner, depth + 1)
 
 
 def _is_field(key: str) -> bool:
     return bool(_FIELD.fullmatch(key)) and mask(key) == key
 
 
-def _is_collection(path: str) -> bool:
+def is_collection(path: str) -> bool:
     return "[]" in path or ".*" in path
 
 
 def _as_cells(leaves: _Leaves) -> dict[str, Cell]:
-    cells = {path: found[0] for path, found in leaves.items()}
-    for path in filter(_is_collection, leaves):
-        cells[path] = " ".join(sorted(map(str, leaves[path])))
-        if numbers := [leaf for leaf in leaves[path] if isinstance(leaf, float)]:
-            cells[f"{path}.sum"] = fsum(numbers)  # Only a number shows by how much a shared count has moved.
+    """Return one cell for each path. The values of a collection become one sorted text, and their sum."""
+    cells = {path: values[0] for path, values in leaves.items()}
+    for path, values in leaves.items():
+        if is_collection(path):
+            cells[path] = " ".join(_sorted_texts(values))
+            if numbers := [value for value in values if isinstance(value, float)]:
+                cells[f"{path}.sum"] = fsum(numbers)  # Only a number shows by how much a shared count has moved.
     return cells
 
 
+def _sorted_texts(values: list[Cell]) -> list[str]:
+    return sorted(str(value) for value in values)
+
+
 def _lost_and_gained(paths: Collection[str], old: _Leaves, new: _Leaves) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
-    """Leave out the items that a collection has kept. One that all requests share soon has more than MAX_WORDS."""
-    for path in filter(_is_collection, old.keys() & new.keys() & set(paths)):
-        before, after = (Counter(sorted(map(str, side[path]))) for side in (old, new))
-        yield path, (" ".join((before - after).elements()), " ".join((after - before).elements()))
+    """Yield for each collection the items that it has lost, and those that it has gained.
+
+    The items that it has kept are left out, because a collection that all requests share soon exceeds MAX_WORDS.
+    """
+    for path in old.keys() & new.keys() & set(paths):
+        if is_collection(path):
+            before, after = Counter(_sorted_texts(old[path])), Counter(_sorted_texts(new[path]))
+            lost, gained = before - after, after - before
+            yield path, (" ".join(lost.elements()), " ".join(gained.elements()))
 
 
 def _without_kept_text(old: Cell, new: Cell) -> tuple[Cell, Cell]:
-    """Do the same for a long text that has only grown."""
+    """Return both values, but without the middle of a long text that has only grown, so that it fits MAX_WORDS."""
     if isinstance(old, str) and isinstance(new, str) and old in new:
-        words = _WORD_WITH_SIGNS.findall(old)
+        words = WORD_WITH_SIGNS.findall(old)
         if len(words) > MAX_WORDS // 4:
             ends = "".join(words[:3] + words[-3:])  # What is added may join the word beside it.
             return ends, new.replace(old, ends, 1)
@@ -309,6 +358,7 @@ def _without_kept_text(old: Cell, new: Cell) -> tuple[Cell, Cell]:
 
 
 def _has_changed(old: Cell, new: Cell) -> bool:
+    """Return whether two values differ. A recent time that is only set to now, such as `updated_at`, does not."""
     if isinstance(old, Moment) and isinstance(new, Moment):
         is_set_to_now = -DAY_S < old.ahead_s <= 1 and abs(new.ahead_s) < TOLERANCE_S
         return abs(new.at_s - old.at_s) >= MIN_STEP_S and not is_set_to_now
@@ -316,88 +366,19 @@ def _has_changed(old: Cell, new: Cell) -> bool:
 
 
 def _steps_in_texts(cells: dict[str, tuple[Cell, Cell]]) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
-    """Yield by how much each amount in a text has moved, such as "-12.50". Its digits may be a secret."""
-    for path, pair in list(cells.items()):
-        old, new = (_AMOUNT.fullmatch(str(cell).replace(",", "")) for cell in pair)
-        if old and new and str in map(type, pair) and f"{path}.sum" not in cells:
-            yield f"{path}.step", (None, round(float(Decimal(new[1] + new[2]) - Decimal(old[1] + old[2])), 6))
+    """Yield by how much each amount in a text such as "$12.50" has moved, because redaction will hide its digits."""
+    for path, (old, new) in list(cells.items()):
+        is_text = isinstance(old, str) or isinstance(new, str)
+        if not is_text or f"{path}.sum" in cells:
+            continue
+        old_amount, new_amount = _amount_in(old), _amount_in(new)
+        if old_amount is not None and new_amount is not None:
+            yield f"{path}.step", (None, round(float(new_amount - old_amount), 6))
 
 
-class Redactor:
-    """Replaces each word by a digest, whose key is never stored. Equal texts stay equal.
-
-    Reports need states such as "paid". So short words stay in a column that has the same such words in every reference run.
-    """
-
-    def __init__(self) -> None:
-        self._key = secrets.token_bytes(16)
-        self._state_columns: set[tuple[str, str]] = set()
-        self._random_columns: set[tuple[str, str]] = set()
-
-    def learn(self, reference_runs: Sequence[Sequence[Change]]) -> None:
-        """Find the columns with states, in the reference runs of one request."""
-        first, *others = map(_texts_by_column, reference_runs)
-        self._state_columns.update(
-            column
-            for column, texts in first.items()
-            if all(map(_STATE.fullmatch, texts)) and others and all(each[column] == texts for each in others)
-        )
-        # Another request may keep tokens in the same column: each of its reference runs then has a text of its own.
-        self._random_columns.update(
-            column for column in first if others and all(each[column] - first[column] for each in others)
-        )
-        self._state_columns -= self._random_columns
-
-    def redact(self, changes: Sequence[Change]) -> list[Change]:
-        return [
-            replace(
-                change,
-                cells={
-                    path: (self._cell(change.table, path, old), self._cell(change.table, path, new))
-                    for path, (old, new) in change.cells.items()
-                },
-                traits={name: text if text == TIME else self.digest(text) for name, text in change.traits.items()},
-                passed={
-                    path: [self._cell(change.table, path, value) for value in values]
-                    for path, values in change.passed.items()
-                },
-            )
-            for change in changes
-        ]
-
-    def redact_output(self, line: str) -> str:
-        """Return a line of a scenario's output, without what looks like a token, and without long rulers."""
-        return _TOKEN.sub(lambda found: self.digest(found[0]), re.sub(r"([=_-])\1{3,}", r"\1\1\1", line))
-
-    def digest(self, text: str) -> str:
-        return DIGEST_MARK + blake2b(text.encode(errors="replace"), key=self._key, digest_size=4).hexdigest()
-
-    def _cell(self, table: str, path: str, cell: Cell) -> Cell:
-        if (
-            not isinstance(cell, str)
-            or cell in ("true", "false")
-            or path == CALL_LABEL
-            or ROW_REFERENCE.fullmatch(cell)
-        ):
-            return cell
-        if (table, path) in self._state_columns and _STATE.fullmatch(cell):
-            return cell
-        # Each sign belongs to the digest of a word, so "-5" is not "5". A dash joins the words between two spaces.
-        parts, room = [], MAX_WORDS
-        chunks = cell.split()
-        for position, chunk in enumerate(chunks):
-            words = _WORD_WITH_SIGNS.findall(chunk)
-            if (room := room - len(words)) < 0:
-                parts.append(self.digest(" ".join(chunks[position:])))
-                break
-            parts.append("-".join(word if word in (ID, TIME) else self.digest(word) for word in words))
-        return " " * cell[:1].isspace() + " ".join(parts) + " " * cell[-1:].isspace()
-
-
-def _texts_by_column(changes: Sequence[Change]) -> defaultdict[tuple[str, str], set[str]]:
-    texts: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
-    for change in changes:
-        for path, (_old, new) in change.cells.items():
-            if isinstance(new, str) and new:
-                texts[change.table, path].add(new)
-    return texts
+def _amount_in(cell: Cell) -> Decimal | None:
+    match = _AMOUNT.fullmatch(str(cell).replace(",", ""))
+    if match is None:
+        return None
+    sign, digits = match.groups()
+    return Decimal(sign + digits)

@@ -17,7 +17,7 @@ import trio
 
 from chaosctl import api
 from chaosctl.applications.execution.injection import Injection
-from chaosctl.applications.oracle.verdict.accounting import Account
+from chaosctl.applications.oracle.verdict.accounting import WriteCoverage
 from chaosctl.services.servers.system import load_system
 from tests.applications.execution import shop_of_all_types as shop
 from tests.applications.execution.damages import Keys, Tables
@@ -59,9 +59,9 @@ def ending_of(damage, injection):
     if symptom := trio.from_thread.run(injection.read):
         assert symptom.is_question or not symptom.doubt, symptom
         return "question" if symptom.is_question else "failure"
-    account = Account([])
-    account.add(injection._harness.judge, ["POST /open/*", "POST /buy/*"], [injection.trial])
-    if any(damage.varying in names for names in account.not_compared().values()):
+    coverage = WriteCoverage([])
+    coverage.add(injection._harness.judge, ["POST /open/*", "POST /buy/*"], [injection.trial])
+    if any(damage.varying in names for names in coverage.not_compared().values()):
         return "listed"
     return "silent"
 

@@ -111,7 +111,7 @@ def test_a_request_that_races_itself_is_told_by_what_it_doubled():
 
 def test_the_table_shows_only_what_is_true_of_all_rows_that_it_counts():
     (line,) = PAGES.fault([]).judgement().symptom.differences
-    assert (line.found, line.usual) == ("0", "2")
+    assert (line.actual, line.expected) == ("0", "2")
 
 
 def test_a_count_says_if_it_leaves_rows_out():

@@ -8,7 +8,7 @@ import pytest
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.applications.oracle.judge import judge_trial, judge_trials
 from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, ReferenceRun
-from chaosctl.applications.reference.rows import Redactor
+from chaosctl.applications.reference.redaction import Redactor
 from tests.applications.oracle.recordings import (
     CANCEL,
     CONFLICT,
@@ -731,7 +731,7 @@ def test_differences_show_the_values_that_tell_something():
         return [new("payments", id=n, amount=5, note="#1a2b3c4d", at=NOW_S)]
 
     (difference,) = app(rows).fault(rows(7) + rows(8)).judgement().symptom.differences
-    assert (difference.name, difference.found, difference.usual) == (
+    assert (difference.name, difference.actual, difference.expected) == (
         "payments, new rows",
         "2 (1 only here: amount 5, at now)",
         "1",

@@ -117,7 +117,7 @@ def test_an_abort_is_judged_alike_with_and_without_a_retry_that_is_done(name):
 @pytest.mark.parametrize(("usual", "left"), [(TCC, STARTED), (NUMBERED, new("trips", state=0))])
 def test_an_unfinished_state_fails_and_is_waited_for_after_the_retry(usual, left):
     symptom = saga(usual).fault([left, *usual], ERROR, OK, written_after_fault=["trips"]).judgement().symptom
-    assert (symptom.kind, symptom.may_heal, symptom.doubt) == ("unfinished", True, "")
+    assert (symptom.kind, symptom.may_be_late, symptom.doubt) == ("unfinished", True, "")
 
 
 def test_a_word_that_any_trial_replaces_is_unfinished():

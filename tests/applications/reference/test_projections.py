@@ -2,7 +2,8 @@
 
 import pytest
 
-from chaosctl.applications.reference.rows import DAY_S, Flattener, Redactor
+from chaosctl.applications.reference.redaction import Redactor
+from chaosctl.applications.reference.rows import DAY_S, Flattener
 from tests.applications.oracle.recordings import EARLIER_ID, NOW_S, OWN_ID, app, changed, gone
 
 START = "2031-05-01 10:00"

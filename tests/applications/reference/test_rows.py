@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from chaosctl.applications.records.trials import Moment
-from chaosctl.applications.reference.rows import Redactor
+from chaosctl.applications.reference.redaction import Redactor
 from tests.applications.oracle.recordings import EARLIER_ID, FLATTENER, NOW_S, OWN_ID, call, changed, gone, new
 
 NOW = Moment(NOW_S, 0)

@@ -1,121 +1,155 @@
-"""Compares a trial with the endings in which a transaction is undone. `aborts.py` grades the rows that it leaves.
+"""Can an aborted transaction explain how a trial differs from a reference run?
 
-Take away the work of the attempts that were done, and the rest must be a clean abort. An attempt may be undone if its
-client got an error. After an answer of success, the user is asked, unless the scenario has such an abort itself.
+Take away the work of the attempts that succeeded, and the rest must be a clean abort. `leftovers.py` grades each row of
+that rest, and this module adds what the client was told. An attempt may abort if its client got an error. After an
+answer of success, the user is asked, unless the scenario has such an abort even without a fault (a planned abort).
 """
 
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.rules.leftovers import Grade, Remains
-from chaosctl.applications.oracle.rules.statuses import States
+from chaosctl.applications.oracle.rules.leftovers import Grade, Leftovers
+from chaosctl.applications.oracle.rules.statuses import Statuses, moves_amount
 from chaosctl.applications.records.trials import Change, ReferenceRun
-from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
+from chaosctl.applications.reference.comparison import (
+    Comparison,
+    Mismatch,
+    by_kind,
+    kind_of,
+    kinds_of,
+    new_value,
+    without_rows,
+)
 
 MAX_ROWS = 150
-"""A larger difference is not searched for an abort, because each row is set against each other."""
+"""A larger difference is not searched for an abort, because that takes quadratic time."""
 
 
 class Abort(NamedTuple):
-    """How an ending differs from a clean abort."""
+    """An abort that a trial seems to have, and how it differs from a clean one."""
 
     wrong: Mismatch
     doubtful: Mismatch
-    name: str
+    description: str
     """All that it leaves, for a line of `[expect.accept]`."""
     is_evident: bool = False
-    new_words: frozenset[tuple[str, str]] = frozenset()
-    """Tables with a word at which no reference run ends. Recovery may still replace it."""
+    """Whether the application has plainly tried to undo something."""
+    new_statuses: frozenset[tuple[str, str]] = frozenset()
+    """The status values with which no reference run ends, each after its table. Recovery may still replace them."""
 
 
 class Attempt(NamedTuple):
-    """The sending of a request that may have been undone."""
+    """One sending of a request, which may have aborted."""
 
     request: str
-    states: States
+    statuses: Statuses
     is_acknowledged: bool
-    """Whether it got its usual answer."""
+    """Whether it got the same answer as without a fault."""
     is_internal: bool
     """Whether the work of each sending is done, so that the application must have tried again by itself."""
 
+    @property
+    def is_planned_abort(self) -> bool:
+        return self.request in self.statuses.planned_aborts
 
-def abort_in(rows: Mismatch, attempt: Attempt, comparison: Comparison) -> Abort | None:
-    """Return None if nothing in the difference from some ending suggests an abort."""
-    if len(rows.changes) > MAX_ROWS:
+    @property
+    def has_promised_success(self) -> bool:
+        return self.is_acknowledged and not self.is_planned_abort
+
+
+def find_abort(mismatch: Mismatch, attempt: Attempt, comparison: Comparison) -> Abort | None:
+    """Return the mismatch as an abort of this attempt, or None if nothing in it suggests an abort."""
+    if len(mismatch.changes) > MAX_ROWS:
         return None
-    states = attempt.states
-    noted = _noted_pairs(rows, states, comparison)
-    left, missing = rows.without(noted.changes)
-    remains = Remains(left, states)
-    is_planned = attempt.request in states.aborting
-    is_promised = attempt.is_acknowledged and not is_planned
-    is_possible = remains.may_break_promise if is_promised else remains.is_possible
-    if not (is_possible or any(map(states.had_given_up, noted.surplus))):
+    statuses = attempt.statuses
+    retried = _rows_finished_by_retry(mismatch, statuses, comparison)
+    surplus, missing = mismatch.without(retried.changes)
+    leftovers = Leftovers(surplus, statuses)
+
+    has_evidence = leftovers.is_abort_likely if attempt.has_promised_success else leftovers.is_abort_possible
+    if not (has_evidence or any(statuses.was_aborted(row) for row in retried.surplus)):
         return None
-    if {kind_of(row) for row in remains.possible_records} & set(map(kind_of, missing)):
-        return None  # The attempt that should be done has given up too.
+    if kinds_of(leftovers.possible_records) & kinds_of(missing):
+        return None  # The attempt that should have succeeded has aborted too.
 
-    wrong, doubtful = _beside_reference_runs(remains, attempt)
-    new_words = frozenset(_new_words(remains, states))
-    if (is_promised and new_words) or ((is_promised or attempt.is_internal) and not remains.records):
-        doubtful = Mismatch(left, []).without(wrong).surplus
-    name = remains.name([*left, *noted.surplus])
-    doubts = Mismatch(doubtful + noted.surplus, noted.missing)
-    return Abort(Mismatch(wrong, missing), doubts, name, remains.is_evident, new_words)
+    wrong, doubtful = _grade_against_planned_aborts(leftovers, attempt)
+    new_statuses = frozenset(_new_statuses(leftovers, statuses))
+    # If no error has told the client of the abort, even a clean one needs the user's approval in two cases.
+    has_unknown_status = attempt.has_promised_success and new_statuses
+    is_unrecorded = (attempt.has_promised_success or attempt.is_internal) and not leftovers.abort_records
+    if has_unknown_status or is_unrecorded:
+        doubtful = without_rows(surplus, wrong)
+    return Abort(
+        wrong=Mismatch(wrong, missing),
+        doubtful=Mismatch(doubtful + retried.surplus, retried.missing),
+        description=leftovers.describe(surplus + retried.surplus),
+        is_evident=leftovers.is_abort_evident,
+        new_statuses=new_statuses,
+    )
 
 
-def _noted_pairs(rows: Mismatch, states: States, comparison: Comparison) -> Mismatch:
-    """Return the rows that a retry has brought to their usual end, with a trace of the attempt before it."""
-    pairs, remains = Mismatch([], []), Remains([], states)
-    for usual in rows.missing:
-        for found in by_kind(rows.without(pairs.surplus).surplus)[kind_of(usual)]:
-            if remains.are_notes(found, comparison.different_paths(found, usual)) and not states.other_signs(found):
-                pairs.surplus.append(found)
-                pairs.missing.append(usual)
+def _rows_finished_by_retry(mismatch: Mismatch, statuses: Statuses, comparison: Comparison) -> Mismatch:
+    """Return the rows that end as expected, apart from a trace of the failed attempt such as `last_error`."""
+    retried = Mismatch([], [])
+    is_bookkeeping = Leftovers([], statuses).is_bookkeeping
+    for expected in mismatch.missing:
+        unpaired = by_kind(without_rows(mismatch.surplus, retried.surplus))
+        for actual in unpaired[kind_of(expected)]:
+            paths = comparison.different_paths(actual, expected)
+            if is_bookkeeping(actual, paths) and not statuses.maybe_aborted_paths(actual):
+                retried.surplus.append(actual)
+                retried.missing.append(expected)
                 break
-    return pairs
+    return retried
 
 
-def _new_words(remains: Remains, states: States) -> Iterator[tuple[str, str]]:
-    for row in remains.possible_records:
-        for path in states.other_words(row) or states.other_signs(row):
-            if states.is_state(row, path) and not states.has_reference_runs(row, path):
-                yield row.table, str(row.cells[path][1])
+def _new_statuses(leftovers: Leftovers, statuses: Statuses) -> Iterator[tuple[str, str]]:
+    for row in leftovers.possible_records:
+        paths = statuses.aborted_paths(row) or statuses.maybe_aborted_paths(row)
+        for path in paths:
+            if statuses.is_status_column(row, path) and not statuses.matches_planned_abort(row, path):
+                yield row.table, str(new_value(row, path))
 
 
-def _beside_reference_runs(remains: Remains, attempt: Attempt) -> tuple[list[Change], list[Change]]:
-    """Return the wrong and the doubtful rows. What an abort leaves without any fault is meant to stay."""
-    states = attempt.states
-    wrong, doubtful = remains.graded(Grade.WRONG), remains.graded(Grade.DOUBT)
-    # Without a refusal, the request's own reference run may be another way to succeed. Then no record may be missing.
-    is_unsure = attempt.request in states.aborting and not states.is_refused(attempt.request)
-    must_match = is_unsure or (attempt.is_acknowledged and attempt.request in states.aborting)
-    ours = remains.name(remains.rows if is_unsure else wrong + doubtful, with_amounts=False)
-    for request in [attempt.request] if must_match else states.aborting:
-        reference_run = Remains(states.rows_of(request), states.of(request))
-        kept = reference_run.graded(Grade.WRONG)
-        theirs = reference_run.rows if is_unsure else kept + reference_run.graded(Grade.DOUBT)
-        if ours == reference_run.name(theirs, with_amounts=False) and _has_same_amounts(doubtful + wrong, states):
+def _grade_against_planned_aborts(leftovers: Leftovers, attempt: Attempt) -> tuple[list[Change], list[Change]]:
+    """Return the wrong and the doubtful leftovers, given that whatever a planned abort leaves is meant to stay."""
+    statuses = attempt.statuses
+    wrong, doubtful = leftovers.graded(Grade.WRONG), leftovers.graded(Grade.DOUBTFUL)
+    # A planned abort without a refusal may really be another way to succeed. Then all its rows must be there.
+    compares_all_rows = attempt.is_planned_abort and not statuses.is_refused(attempt.request)
+    must_match_own_run = compares_all_rows or (attempt.is_planned_abort and attempt.is_acknowledged)
+    actual_rows = leftovers.rows if compares_all_rows else wrong + doubtful
+    actual = leftovers.describe(actual_rows, with_amounts=False)
+
+    requests = [attempt.request] if must_match_own_run else statuses.planned_aborts
+    for request in requests:
+        planned = Leftovers(statuses.rows_of(request), statuses.for_request(request))
+        kept_on_purpose = planned.graded(Grade.WRONG)
+        expected_rows = planned.rows if compares_all_rows else kept_on_purpose + planned.graded(Grade.DOUBTFUL)
+        expected = planned.describe(expected_rows, with_amounts=False)
+        if actual == expected and _have_own_amounts(doubtful + wrong, statuses):
             return [], []
-        # A request that is turned down anyway may have lost the mail that says so.
-        asked = list(remains.rows) if must_match and theirs else doubtful + wrong
-        wrong = _not_kept(wrong, kept, states)
-        doubtful = Mismatch(asked, []).without(wrong).surplus
+
+        # A request that is turned down anyway may have lost the mail that says so, so ask about all that it left.
+        questioned = leftovers.rows if must_match_own_run and expected_rows else doubtful + wrong
+        kept_kinds = kinds_of(row for row in kept_on_purpose if row.verb == "new")
+        wrong = [row for row in wrong if kind_of(row) not in kept_kinds or statuses.unfinished_paths(row)]
+        doubtful = without_rows(questioned, wrong)
     return wrong, doubtful
 
 
-def _not_kept(rows: list[Change], kept: list[Change], states: States) -> list[Change]:
-    kinds = {kind_of(row) for row in kept if row.verb == "new"}
-    return [row for row in rows if kind_of(row) not in kinds or states.unfinished(row)]
+def _have_own_amounts(rows: list[Change], statuses: Statuses) -> bool:
+    """Return whether no balance has moved, and each new amount is one of this request's own work.
 
-
-def _has_same_amounts(rows: list[Change], states: States) -> bool:
-    """The reference run is of a request with other amounts. So a refund must have those of this request's own work."""
+    The amounts of a planned abort are no help here, because that request asks for something else.
+    """
     for row in rows:
-        for path in filter(row.step_at, row.cells):
-            usual = states.done[row.table, path]
-            is_usual = not usual or row.step_at(path) in usual or states.is_state(row, path)
-            if row.verb == "changed" or not is_usual:
+        if moves_amount(row):
+            return False
+        for path in row.cells:
+            amount, expected = row.step_at(path), statuses.done_values[row.table, path]
+            is_unexpected = amount and expected and amount not in expected
+            if is_unexpected and not statuses.is_status_column(row, path):
                 return False
     return True
 
@@ -123,57 +157,87 @@ def _has_same_amounts(rows: list[Change], states: States) -> bool:
 # A request that cancels another.
 
 
-def overtaken_work(
-    rows: Mismatch, order: ReferenceRun, found: list[Change], states: States, by: Comparison
+def find_early_cancellation(
+    mismatch: Mismatch, serial_run: ReferenceRun, actual: list[Change], statuses: Statuses, comparison: Comparison
 ) -> Abort | None:
-    """Judge a race in which the second request has stopped the first before its work, and so had nothing to undo.
+    """Return an abort if the second request of a race has stopped the first before its work, and otherwise None.
 
-    One after the other, there are a charge and a refund. Here both are missing, and the state is the second's.
+    One after the other, "order" and "cancel" leave a charge and a refund. If "cancel" overtakes the charge, both are
+    missing and the order is cancelled all the same, which is correct although no serial order ends like that.
     """
-    stopped = Remains(found, states).records if len(found) <= MAX_ROWS else []
-    surplus, missing = rows
-    for row in (row for row in rows.surplus if row in stopped):  # It lacks what the work fills in, such as an ID.
-        alike = [each for each in missing if kind_of(each) == kind_of(row) and _lacks_only_work(row, each, states, by)]
-        surplus, missing = Mismatch(surplus, missing).without([row, alike[0]] if alike else [])
-    if surplus or not stopped or any(row.verb != "new" for row in missing):
+    if len(actual) > MAX_ROWS:
         return None
-    return _skipped_work(missing, order, states, by)
-
-
-def _skipped_work(missing: list[Change], order: ReferenceRun, states: States, by: Comparison) -> Abort | None:
-    """Work that never began has no log and no receipt either. But the request's first commit must be whole."""
-    first = min((row.stage for row in states.rows if row.stage), default=0)
-    at_once = {kind_of(row) for row in states.rows if row.stage == first}
-    undoing = by.without(missing, order.first_changes)
-    doing = Mismatch(missing, []).without(undoing).surplus
-    skipped = [row for row in doing if kind_of(row) not in at_once]
-    paired = _pairs(doing, undoing, states)
-    rest = Mismatch([], missing).without(paired)
-    replaced = [row for row in rest.missing if row.passed and states.other_words(row)]  # "captured", then "refunded"
-    rest = rest.without(replaced).without(skipped if paired or replaced else [])
-    if not (paired or replaced or _puts_amount_back(order)):
+    abort_records = Leftovers(actual, statuses).abort_records
+    if not abort_records:
         return None
-    return Abort(Mismatch([], []), rest, f"none of {Remains([], states).name(missing)}")
+
+    missing = mismatch.missing
+    for row in mismatch.surplus:
+        if row not in abort_records:
+            return None
+        counterpart = next((each for each in missing if _lacks_only_work(row, each, statuses, comparison)), None)
+        if counterpart is None:
+            return None
+        missing = without_rows(missing, [counterpart])
+    if any(row.verb != "new" for row in missing):
+        return None
+    return _as_skipped_work(missing, serial_run, statuses, comparison)
 
 
-def _puts_amount_back(order: ReferenceRun) -> bool:
-    moved = [row for row in order.first_changes if row.verb == "changed" and any(map(row.step_at, row.cells))]
-    return not set(map(kind_of, moved)) <= set(map(kind_of, order.changes))
+def _lacks_only_work(actual: Change, expected: Change, statuses: Statuses, comparison: Comparison) -> bool:
+    """Return whether a row is the expected one without what the work fills in, such as the ID of the charge."""
+    if kind_of(actual) != kind_of(expected):
+        return False
+    unfinished = statuses.unfinished_paths(actual)
+    return all(path not in actual.cells or path in unfinished for path in comparison.different_paths(actual, expected))
 
 
-def _lacks_only_work(found: Change, usual: Change, states: States, comparison: Comparison) -> bool:
-    unfinished = states.unfinished(found)
-    return all(path not in found.cells or path in unfinished for path in comparison.different_paths(found, usual))
+def _as_skipped_work(
+    missing: list[Change], serial_run: ReferenceRun, statuses: Statuses, comparison: Comparison
+) -> Abort | None:
+    """Return an abort if the missing rows are some work and its compensation. Any others among them are doubtful."""
+    of_second_request = comparison.subtract(missing, serial_run.first_changes)
+    of_first_request = without_rows(missing, of_second_request)
+    compensated = _compensated_pairs(of_first_request, of_second_request, statuses)
+    # One row may be both the work and its compensation: first "captured", and then "refunded".
+    compensated += [row for row in missing if row.passed and statuses.aborted_paths(row)]
+
+    if compensated:
+        # Work that never began has no log and no receipt either. But the request's first commit must be whole.
+        first_stage = min((row.stage for row in statuses.done_rows if row.stage), default=0)
+        first_commit = kinds_of(row for row in statuses.done_rows if row.stage == first_stage)
+        never_begun = [row for row in of_first_request if kind_of(row) not in first_commit]
+        unexplained = without_rows(missing, compensated + never_begun)
+    elif _puts_amount_back(serial_run):
+        unexplained = missing
+    else:
+        return None
+    description = f"none of {Leftovers([], statuses).describe(missing)}"
+    return Abort(wrong=Mismatch([], []), doubtful=Mismatch([], unexplained), description=description)
 
 
-def _pairs(doing: list[Change], undoing: list[Change], states: States) -> list[Change]:
-    """Return the rows of the first request for which the second has one at the same stub, or with the same amount."""
+def _puts_amount_back(serial_run: ReferenceRun) -> bool:
+    """Return whether the first request moves an amount that is as before after the second."""
+    moved_by_first = kinds_of(row for row in serial_run.first_changes if moves_amount(row))
+    return bool(moved_by_first - kinds_of(serial_run.changes))
+
+
+def _compensated_pairs(work: list[Change], compensations: list[Change], statuses: Statuses) -> list[Change]:
+    """Return each row of the work that has a compensation, followed by that compensation."""
     paired: list[Change] = []
-    for row in doing:
-        amounts = {abs(row.step_at(path)) for path in row.cells if states.done[row.table, path]} - {0}
-        for other in Mismatch(undoing, []).without(paired).surplus:
-            has_amount = any(abs(other.step_at(path)) in amounts for path in other.cells)
-            if row.store == other.store != "mail" and (row.table == other.table if row.store == "call" else has_amount):
+    for row in work:
+        for other in without_rows(compensations, paired):
+            if _may_compensate(other, row, statuses):
                 paired += [row, other]
                 break
     return paired
+
+
+def _may_compensate(other: Change, row: Change, statuses: Statuses) -> bool:
+    """Return whether both are calls to the same stub, or rows with the same amount."""
+    if row.store != other.store or row.store == "mail":
+        return False
+    if row.store == "call":
+        return row.table == other.table
+    amounts = {abs(row.step_at(path)) for path in row.cells if statuses.done_values[row.table, path]} - {0}
+    return any(abs(other.step_at(path)) in amounts for path in other.cells)

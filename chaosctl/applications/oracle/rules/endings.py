@@ -1,36 +1,40 @@
-"""The ways in which a trial may end, and how it differs from the closest of them.
+"""In which ways may a trial end, and how does it differ from the closest of them?
 
-    trial       must end like
-    fault       the request once. If the client has sent it again after an error, also like twice in a row.
-    twice       twice in a row
-    two users   one after the other
-    together    one of the two orders
+An *ending* is a list of changes that would be correct. Each comes from a reference run:
 
-A request with `retries` or an idempotency key must always end like once. One that fails may also have changed nothing.
-A request *fails* if it does not get the answer that its reference runs got, whatever that is.
-If a trial ends in none of these ways, some of its attempts may be undone (`undone.py`).
+    trial                        must end like
+    a fault                      the request sent once; after the client's retry, also like twice in a row
+    the race "twice"             the request sent twice in a row
+    the race "two-users"         one user after the other
+    the race "together"          one of the two serial orders
+
+A request with `retries` or an idempotency key must always end as if sent once. A request that fails may also have
+changed nothing. It *fails* if it does not get the answer that its reference runs got, whatever that answer is.
+If a trial ends in none of these ways, one of its attempts may have aborted (`aborts.py`).
+
+Start reading at `TrialAnalysis.diffs`.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.rules.aborts import Abort, Attempt, abort_in, overtaken_work
-from chaosctl.applications.oracle.rules.statuses import States
+from chaosctl.applications.oracle.rules.aborts import Abort, Attempt, find_abort, find_early_cancellation
+from chaosctl.applications.oracle.rules.statuses import Statuses
 from chaosctl.applications.oracle.rules.tolerances import Tolerances
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among, is_like
-from chaosctl.applications.reference.comparison import Mismatch
+from chaosctl.applications.reference.comparison import Mismatch, without_rows
 
-OVERTAKEN = "{1} can stop {0} before its work, and then leaves out its own"
+HELD, OTHER = 0, 1
+"""The positions of the two requests of a race, and of their answers."""
 
 
 class Ending(StrEnum):
-    """A way to end, with the words that introduce it."""
+    """A correct way to end. A report introduces it with these words: "Without a fault, it rises by 1"."""
 
-    USUAL = "Without a fault"
+    NO_FAULT = "Without a fault"
     ONCE = "Sent once"
     TWICE = "Sent twice without a fault"
     SERIAL = "One after the other"
@@ -40,223 +44,325 @@ class Ending(StrEnum):
     ONE_UNDONE = "If that attempt is undone"
 
 
-class Fit(NamedTuple):
-    """How a trial compares with one ending, whose changes are `usual`."""
+class EndingDiff(NamedTuple):
+    """How the changes of a trial differ from those of one ending, apart from what is tolerated."""
 
     ending: Ending
-    usual: list[Change]
+    expected: list[Change]
+    """All changes of that ending."""
     wrong: Mismatch
     doubtful: Mismatch
+    """The differences that only the user can judge."""
     remarks: list[str]
+    """What was tolerated, if it is worth a mention."""
     abort: Abort | None = None
 
     @property
-    def rows(self) -> Mismatch:
-        return Mismatch(self.wrong.surplus + self.doubtful.surplus, self.wrong.missing + self.doubtful.missing)
+    def mismatch(self) -> Mismatch:
+        return self.wrong.plus(self.doubtful)
 
     @property
+    def is_match(self) -> bool:
+        return not self.mismatch.changes
+
+    @property
+    def wrong_stores(self) -> set[str]:
+        return {change.store for change in self.wrong.changes}
+
     def distance(self) -> tuple[int, ...]:
-        wrong = len(self.wrong.changes)
-        hides_loss = wrong > 0 and self.ending is Ending.NOTHING  # A reader would not see what is missing.
-        return wrong > 0, hides_loss, wrong, len(self.doubtful.changes), len(self.remarks)
+        """Return a key that sorts the closest ending first."""
+        wrong_count = len(self.wrong.changes)
+        is_wrong = wrong_count > 0
+        hides_loss = is_wrong and self.ending is Ending.NOTHING  # Such a report would not show what is missing.
+        return is_wrong, hides_loss, wrong_count, len(self.doubtful.changes), len(self.remarks)
 
 
-@dataclass
-class Case:
-    """A trial beside what is normal. The checks share what it derives."""
+class TrialAnalysis:
+    """A trial beside its reference runs. It derives once what all invariants need, above all the `closest` ending."""
 
-    trial: Trial
-    reference: ReferenceBehavior
+    def __init__(self, trial: Trial, reference: ReferenceBehavior) -> None:
+        self.trial = trial
+        self.reference = reference
+        self.warm_up = reference.warm_up
+        self.request = self.warm_up.request(trial.requests[0])
+        self.scope = reference.scope(trial.requests)
+        self.is_retried = not trial.race and len(trial.answers) > 1
+        self.comparison = self.scope.comparison("twice" if self.is_retried else trial.race)
+        self.actual = self.scope.own(trial.changes)
+        """The changes that the requests of the trial have made."""
 
-    def __post_init__(self) -> None:
+    # Changes.
+
+    @property
+    def closest(self) -> EndingDiff | None:
+        """The diff by which the trial is judged, or None if the reference runs are missing."""
+        return self.diffs[0] if self.diffs else None
+
+    @cached_property
+    def diffs(self) -> list[EndingDiff]:
+        """How the trial differs from each ending that it may have, the closest first."""
+        endings = list(self._allowed_endings())
+        if not endings:
+            return []
+        if all(self.has_failed):
+            endings.append((Ending.NOTHING, []))
+        diffs = [self._diff_from(ending, changes) for ending, changes in endings]
+        are_keys_right_for_some_ending = any("redis" not in diff.wrong_stores for diff in diffs)
+        if are_keys_right_for_some_ending:
+            diffs = [_with_redis_in_doubt(diff) for diff in diffs]
+        diffs.sort(key=EndingDiff.distance)
+        if diffs[0].is_match:
+            return diffs
+
+        with_abort = [*self._diffs_with_abort(), *self._diffs_with_early_cancellation()]
+        better = [diff for diff in with_abort if _explains_more(diff, diffs[0])]
+        if better:
+            diffs.insert(0, min(better, key=EndingDiff.distance))
+        return diffs
+
+    def diff(self, ending: Ending, actual: list[Change], expected: list[Change]) -> EndingDiff:
+        """Return the differences between two lists of changes, sorted into wrong and doubtful by `tolerances.py`."""
+        surplus, missing = self.comparison.mismatch(actual, expected)
+        written_at_restart = self.reference.restarts.get(str(self.trial.fault.get("target")), [])
+        surplus = self.comparison.subtract(surplus, self.scope.own(written_at_restart))
+
+        tolerances = Tolerances(self.trial, expected, self.warm_up, self.scope, self.comparison)
+        mismatch, remarks = tolerances.without_tolerated(Mismatch(surplus, missing))
+        wrong = tolerances.without_doubtful(mismatch)
+        for row in without_rows(mismatch.surplus, wrong.changes):
+            if not row.expires and self.unfinished_paths(row):  # A row that stays "trying" leaves no doubt.
+                wrong.surplus.append(row)
+        return EndingDiff(ending, expected, wrong, doubtful=mismatch.without(wrong.changes), remarks=remarks)
+
+    def baseline(self, requests: Sequence[str], race: str | None = None) -> ReferenceRun | None:
+        """Return the reference run of these requests that is valid for this trial."""
+        return self.reference.baseline(requests, race, self.trial.injection.reference_run_count)
+
+    def in_write_order(self, tables: Iterable[str]) -> list[str]:
+        """Return each table once, in the order of the requests' writes, since the main work mostly precedes its log."""
+        written = []
+        for request in self.trial.requests:
+            for message in self.warm_up.request(request).messages:
+                written += message.writes
+
+        def first_write(table: str) -> int:
+            return next((number for number, name in enumerate(written) if is_among(table, [name])), len(written))
+
+        return sorted(set(tables), key=lambda table: (first_write(table), table))
+
+    def _diff_from(self, ending: Ending, changes: list[Change]) -> EndingDiff:
+        return self.diff(ending, self.actual, self.scope.own(changes))
+
+    def _allowed_endings(self) -> Iterator[tuple[Ending, list[Change]]]:
+        race, name = self.trial.race, self.request.name
+        must_count_once = race == "twice" and self.request.is_idempotent
+        if race and not must_count_once:
+            yield from self._allowed_endings_of_race()
+            return
+        if once := self.baseline([name]):
+            ending = Ending.ONCE if race else Ending.NO_FAULT
+            yield ending, once.changes
+        may_count_twice = self.is_retried and not self.request.is_idempotent
+        if may_count_twice and (twice := self.baseline([name, name], "twice")):
+            yield Ending.TWICE, twice.changes
+
+    def _allowed_endings_of_race(self) -> Iterator[tuple[Ending, list[Change]]]:
         trial = self.trial
-        self.request = self.reference.warm_up.request(trial.requests[0])
-        self.scope = self.reference.scope(trial.requests)
-        self.comparison = self.scope.comparison(trial.race or ("twice" if len(trial.answers) > 1 else None))
-        self.found = self.scope.own(trial.changes)
+        held_first = self.baseline(trial.requests, trial.race)
+        other_first = self.baseline(trial.requests[::-1], trial.race)
+
+        may_have_no_effect = list(self.has_failed)
+        if trial.answers and trial.hold.has_stale_write:
+            # Many libraries raise an error at the release of an expired lock, but that takes no write back.
+            may_have_no_effect[HELD] = False
+        for run, may_lack_second in zip((held_first, other_first), reversed(may_have_no_effect), strict=False):
+            if not may_lack_second:
+                continue
+            if trial.race != "together":
+                if once := self.baseline([self.request.name]):
+                    yield Ending.ONE_FAILS, once.changes
+            elif run:
+                yield Ending.ONE_FAILS, run.first_changes
+
+        # The answers may rule out one order. If they rule out both, `at_most_one_winner` reports that.
+        orders = []
+        if _allows_successes(held_first, trial.answers):
+            orders.append(held_first)
+        if _allows_successes(other_first, trial.answers[::-1]):
+            orders.append(other_first)
+        if not orders:
+            orders = [held_first, other_first]
+        for run in orders:
+            if run:
+                yield Ending.SERIAL, run.changes
 
     # Answers.
 
     @cached_property
-    def orders(self) -> list[list[ReferenceRun]]:
-        """The reference runs of a race: with the request that is held first, and with the other first."""
-        requests = self.trial.requests
-        return [self.reference.runs_of(names, self.trial.race) for names in (requests, requests[::-1])]
+    def has_failed(self) -> list[bool]:
+        """For each answer: whether its request has failed, and so may have done nothing."""
+        return [self._is_failure(position, answer) for position, answer in enumerate(self.trial.answers)]
 
-    def serial_answers(self, position: int) -> list[Answer]:
-        """Return what one request of a race gets if it comes first or second."""
-        same, other = self.orders
-        return [each.answers[position] for each in same] + [each.answers[1 - position] for each in other]
+    def _is_failure(self, position: int, answer: Answer) -> bool:
+        if not self.trial.race:
+            return self.reference.has_failed(self.request.name, answer)
+        if not answer.is_refusal and is_like(answer, self.serial_answers(position)):
+            return False  # The request that comes second may succeed in another way, such as with 200 for 201.
+        return self.reference.has_failed(self.trial.requests[position], answer)
 
     @cached_property
-    def has_failed(self) -> list[bool]:
-        """For each answer: whether that request may have done nothing."""
-        failed = []
-        for position, answer in enumerate(self.trial.answers):
-            request = self.trial.requests[position if self.trial.race else 0]
-            # In a race, the second request may succeed in another way than the first.
-            is_second = self.trial.race and not answer.is_refusal and is_like(answer, self.serial_answers(position))
-            failed.append(self.reference.has_failed(request, answer) and not is_second)
-        return failed
+    def runs_held_first(self) -> list[ReferenceRun]:
+        """The reference runs of a race in which the request that the trial holds comes first."""
+        return self.reference.runs_of(self.trial.requests, self.trial.race)
+
+    @cached_property
+    def runs_other_first(self) -> list[ReferenceRun]:
+        return self.reference.runs_of(self.trial.requests[::-1], self.trial.race)
+
+    @property
+    def knows_both_orders(self) -> bool:
+        return bool(self.runs_held_first and self.runs_other_first)
+
+    @property
+    def serial_outcomes(self) -> list[list[Answer]]:
+        """For each reference run of a race, in either order: the answers of the HELD and of the OTHER request."""
+        return [run.answers for run in self.runs_held_first] + [run.answers[::-1] for run in self.runs_other_first]
+
+    def serial_answers(self, position: int) -> list[Answer]:
+        """Return the answers that one request of a race gets without the race, whether it comes first or second."""
+        return [answers[position] for answers in self.serial_outcomes]
 
     @property
     def ends_with_other_success(self) -> bool:
-        """Whether the last answer has another status of success than usual, such as 200 for 201."""
-        last, usual = self.trial.answers[-1].status, self.request.status
-        return not self.trial.race and last != usual and last[:1] == usual[:1] == "2"
+        """Whether the last answer has another status of success than without a fault, such as 200 for 201."""
+        actual, expected = self.trial.answers[-1].status, self.request.status
+        are_successes = actual.startswith("2") and expected.startswith("2")
+        return not self.trial.race and are_successes and actual != expected
 
     def has_lost_lock(self, position: int) -> bool:
         """Return whether a request of a race was held until its lock expired. It may then be refused in any way."""
-        return position == 0 and bool(self.trial.hold.expired_lock)
+        return position == HELD and bool(self.trial.hold.expired_lock)
 
-    # Changes.
-
-    @cached_property
-    def fits(self) -> list[Fit]:
-        """One for each ending, the closest first. Empty if the reference runs are missing."""
-        endings = list(self._endings())
-        if endings and all(self.has_failed):
-            endings.append((Ending.NOTHING, []))
-        fits = [self.fit(ending, self.found, self.scope.own(changes)) for ending, changes in endings]
-        # Redis shares no transaction with the rest. It may count an attempt that was rolled back, or lose stock so.
-        if any(all(each.store != "redis" for each in fit.wrong.changes) for fit in fits):
-            fits = list(map(_with_doubtful_keys, fits))
-        fits.sort(key=lambda fit: fit.distance)
-        if fits and fits[0].rows.changes:
-            undone = [each for each in (*self._undone_fits(), *self._overtaken_fits()) if _explains_more(each, fits[0])]
-            return sorted(undone, key=lambda fit: fit.distance)[:1] + fits
-        return fits
-
-    def fit(self, ending: Ending, found: list[Change], usual: list[Change]) -> Fit:
-        restart = self.scope.own(self.reference.restarts.get(str(self.trial.fault.get("target")), []))
-        surplus, missing = self.comparison.mismatch(found, usual)
-        tolerances = Tolerances(self.trial, usual, self.reference.warm_up, self.scope, self.comparison)
-        mismatch, remarks = tolerances.apply(Mismatch(self.comparison.without(surplus, restart), missing))
-        wrong = tolerances.without_doubts(mismatch)
-        doubtful = mismatch.without(wrong.changes).surplus
-        wrong.surplus.extend(row for row in doubtful if not row.expires and self.unfinished(row))
-        return Fit(ending, usual, wrong, mismatch.without(wrong.changes), remarks)
-
-    def model(self, requests: Sequence[str], race: str | None = None) -> ReferenceRun | None:
-        return self.reference.model(requests, race, self.trial.injection.reference_run_count)
-
-    def in_order(self, tables: Iterable[str]) -> list[str]:
-        """Return each of these once, as the requests write them. The main work mostly comes before its records."""
-        messages = [each for name in self.trial.requests for each in self.reference.warm_up.request(name).messages]
-        written = list(dict.fromkeys(name for message in messages for name in message.writes))
-
-        def position(table: str) -> int:
-            return next((number for number, name in enumerate(written) if is_among(table, [name])), len(written))
-
-        return sorted(sorted(set(tables)), key=position)
-
-    def _endings(self) -> Iterator[tuple[Ending, list[Change]]]:
-        trial, name = self.trial, self.request.name
-        if trial.race and not (trial.race == "twice" and self.request.is_idempotent):
-            yield from self._endings_of_race()
-            return
-        if once := self.model([name]):
-            yield Ending.ONCE if trial.race else Ending.USUAL, once.changes
-        if len(trial.answers) > 1 and not self.request.is_idempotent and (twice := self.model([name, name], "twice")):
-            yield Ending.TWICE, twice.changes
-
-    def _endings_of_race(self) -> Iterator[tuple[Ending, list[Change]]]:
-        trial = self.trial
-        orders = [self.model(names, trial.race) for names in (trial.requests, trial.requests[::-1])]
-        # Many libraries raise an error at the release of an expired lock. That takes no write back.
-        is_void = [each and not (trial.hold.has_stale_write and n == 0) for n, each in enumerate(self.has_failed)]
-        for order, has_other_failed in zip(orders, is_void[::-1], strict=False):
-            alone = order if trial.race == "together" else self.model(trial.requests[:1])
-            if has_other_failed and alone:
-                yield Ending.ONE_FAILS, alone.first_changes if alone.race else alone.changes
-        answered = zip(orders, (trial.answers, trial.answers[::-1]), strict=True)
-        fitting = [order for order, answers in answered if _lets_winners_win(order, answers)]
-        yield from ((Ending.SERIAL, order.changes) for order in fitting or orders if order)
-
-    # Aborts.
+    # Endings with an abort.
 
     @cached_property
-    def states(self) -> dict[str, States]:
-        every = {name: States(self.reference, name, self.trial) for name in set(self.trial.requests)}
-        return {name: states for name, states in sorted(every.items()) if states.is_known}
+    def statuses(self) -> dict[str, Statuses]:
+        """The status values of each request of the trial for which they are known."""
+        known = {}
+        for request in sorted(set(self.trial.requests)):
+            statuses = Statuses(self.reference, request, self.trial)
+            if statuses.are_known:
+                known[request] = statuses
+        return known
 
-    def unfinished(self, row: Change) -> list[str]:
-        """Return the paths at which a row is on its way, unless it has given up there."""
-        paths = (each.unfinished(row) for each in self.states.values() if not each.other_words(row))
-        return next(filter(None, paths), [])
+    def unfinished_paths(self, row: Change) -> list[str]:
+        """Return the paths at which a row has a status such as "trying", unless it also records an abort."""
+        for statuses in self.statuses.values():
+            paths = statuses.unfinished_paths(row)
+            if paths and not statuses.aborted_paths(row):
+                return paths
+        return []
 
-    def _undone_fits(self) -> Iterator[Fit]:
-        endings = [
-            (attempt, self.fit(Ending.ONE_UNDONE if rows else Ending.UNDONE, self.found, self.scope.own(rows)), context)
-            for attempt, rows, context in self._undone_endings()
-        ]
-        # If the work of each success is there, it must not be offset against what another attempt has left.
-        is_kept = any(not (each.is_acknowledged or each.is_internal or fit.wrong.missing) for each, fit, _ in endings)
-        for attempt, fit, context in endings:
-            if is_kept and attempt.is_acknowledged and attempt.request not in attempt.states.aborting:
+    def _diffs_with_abort(self) -> Iterator[EndingDiff]:
+        candidates = list(self._abort_candidates())
+        # If the work of each success is there, it must not be offset against what a failed attempt has left.
+        of_failed = [diff for attempt, diff in candidates if not (attempt.is_acknowledged or attempt.is_internal)]
+        are_successes_complete = any(not diff.wrong.missing for diff in of_failed)
+        for attempt, diff in candidates:
+            if are_successes_complete and attempt.has_promised_success:
                 continue
-            if abort := abort_in(fit.rows, attempt, self.comparison):
-                yield _with_abort(fit, abort._replace(name=abort.name + context))
+            abort = find_abort(diff.mismatch, attempt, self.comparison)
+            if abort is None:
+                continue
+            # The user may accept these leftovers after an error, and still not in the following two cases.
+            if attempt.has_promised_success:
+                abort = abort._replace(description=f"{abort.description}, after a success")
+            elif attempt.is_internal:
+                abort = abort._replace(description=f"{abort.description}, beside its work")
+            yield _with_abort(diff, abort)
 
-    def _overtaken_fits(self) -> Iterator[Fit]:
-        for names in (self.trial.requests, self.trial.requests[::-1]) if self.trial.race == "together" else ():
-            if (order := self.model(names, "together")) and (states := self.states.get(names[0])):
-                fit = self.fit(Ending.SERIAL, self.found, self.scope.own(order.changes))
-                if abort := overtaken_work(fit.rows, order, self.found, states, self.comparison):
-                    yield _with_abort(fit, abort)._replace(remarks=[*fit.remarks, OVERTAKEN.format(*names)])
-
-    def _undone_endings(self) -> Iterator[tuple[Attempt, list[Change], str]]:
-        """Yield an attempt that may be undone, the work of the others, and words that tell this ending apart."""
-        for name, states in self.states.items():
-            for done, changes in self._work_beside(name):
-                is_acknowledged = self.has_failed.count(False) > done
-                is_promised = is_acknowledged and name not in states.aborting
-                # A request that is over when it answers, and has a status for giving up, must use that.
-                can_refuse = any(map(states.is_refused, states.aborting))
-                if is_promised and can_refuse and not self.reference.warm_up.request(name).is_async:
+    def _abort_candidates(self) -> Iterator[tuple[Attempt, EndingDiff]]:
+        """Yield each attempt that may have aborted, and how the trial differs from the work of the other attempts."""
+        success_count = self.has_failed.count(False)
+        for request, statuses in self.statuses.items():
+            # A request that is over when it answers, and that can report an abort by a refusal, must do so.
+            can_refuse = any(statuses.is_refused(name) for name in statuses.planned_aborts)
+            must_report_abort = can_refuse and not self.warm_up.request(request).is_async
+            for done_count, changes in self._work_of_other_attempts(request):
+                attempt = Attempt(
+                    request,
+                    statuses,
+                    is_acknowledged=success_count > done_count,
+                    is_internal=done_count >= len(self.trial.answers),
+                )
+                if attempt.has_promised_success and must_report_abort:
                     continue
-                is_beside = done >= len(self.trial.answers)
-                context = ", after a success" if is_promised else ", beside its work" if is_beside else ""
-                yield Attempt(name, states, is_acknowledged, is_beside), changes, context
+                ending = Ending.ONE_UNDONE if changes else Ending.UNDONE
+                yield attempt, self._diff_from(ending, changes)
 
-    def _work_beside(self, name: str) -> Iterator[tuple[int, list[Change]]]:
-        """Yield how many attempts may be done if one of this request is undone, with their changes."""
+    def _work_of_other_attempts(self, request: str) -> Iterator[tuple[int, list[Change]]]:
+        """Yield how many attempts may be done if one of this request has aborted, each time with their changes."""
         trial = self.trial
         if trial.race == "together":
-            other = 1 - trial.requests.index(name)
-            if order := self.model([trial.requests[other], name], trial.race):
-                yield 1, order.first_changes
-            if self.has_failed[other] or trial.requests[other] in self.states[name].aborting:
-                yield int(not self.has_failed[other]), []
+            rival = 1 - trial.requests.index(request)
+            if rival_first := self.baseline([trial.requests[rival], request], trial.race):
+                yield 1, rival_first.first_changes
+            if self.has_failed[rival]:
+                yield 0, []
+            elif trial.requests[rival] in self.statuses[request].planned_aborts:
+                yield 1, []
             return
         yield 0, []
-        if once := self.model([name]):
+        if once := self.baseline([request]):
             yield 1, once.changes
-        if len(trial.answers) > 2 and not self.request.is_idempotent and (twice := self.model([name, name], "twice")):
+        may_count_twice = len(trial.answers) > 2 and not self.request.is_idempotent
+        if may_count_twice and (twice := self.baseline([request, request], "twice")):
             yield 2, twice.changes
 
+    def _diffs_with_early_cancellation(self) -> Iterator[EndingDiff]:
+        if self.trial.race != "together":
+            return
+        for first, second in (self.trial.requests, self.trial.requests[::-1]):
+            run = self.baseline([first, second], "together")
+            if run is None or first not in self.statuses:
+                continue
+            diff = self._diff_from(Ending.SERIAL, run.changes)
+            if abort := find_early_cancellation(diff.mismatch, run, self.actual, self.statuses[first], self.comparison):
+                remark = f"{second} can stop {first} before its work, and then leaves out its own"
+                yield _with_abort(diff, abort)._replace(remarks=[*diff.remarks, remark])
 
-def _with_abort(fit: Fit, abort: Abort) -> Fit:
-    """A key in Redis that was only doubtful stays so."""
-    wrong = abort.wrong.without(row for row in fit.doubtful.changes if row.store == "redis")
-    keys = abort.wrong.without(wrong.changes)
-    doubtful = Mismatch(abort.doubtful.surplus + keys.surplus, abort.doubtful.missing + keys.missing)
-    return fit._replace(wrong=wrong, doubtful=doubtful, abort=abort)
+
+def _with_redis_in_doubt(diff: EndingDiff) -> EndingDiff:
+    """Return the diff with all differences as doubtful if only Redis keys are wrong, and otherwise as it is.
+
+    Redis shares no transaction with the database, so it may count an attempt that was rolled back. That is harmless
+    for a rate limit and a bug for a stock, and only the user knows which it is.
+    """
+    if diff.wrong_stores != {"redis"}:
+        return diff
+    return diff._replace(wrong=Mismatch([], []), doubtful=diff.mismatch)
 
 
-def _explains_more(undone: Fit, other: Fit) -> bool:
-    if undone.abort and undone.abort.is_evident:
+def _with_abort(diff: EndingDiff, abort: Abort) -> EndingDiff:
+    """Return the diff with the grades of the abort, except that a Redis key that was only doubtful stays so."""
+    wrong = abort.wrong.without(row for row in diff.doubtful.changes if row.store == "redis")
+    doubtful_keys = abort.wrong.without(wrong.changes)
+    return diff._replace(wrong=wrong, doubtful=abort.doubtful.plus(doubtful_keys), abort=abort)
+
+
+def _explains_more(with_abort: EndingDiff, without_abort: EndingDiff) -> bool:
+    """Return whether to judge a trial as an abort: if that is evident, or if it is closer and leaves nothing wrong."""
+    if with_abort.abort and with_abort.abort.is_evident:
         return True
-    return not undone.wrong.changes and undone.distance < other.distance
+    return not with_abort.wrong.changes and with_abort.distance() < without_abort.distance()
 
 
-def _lets_winners_win(order: ReferenceRun | None, answers: Sequence[Answer]) -> bool:
-    """Return whether an order refuses none of the requests that have succeeded in a race."""
-    pairs = zip(order.answers if order else (), answers, strict=False)
-    return all(raced.is_refusal or raced.is_error for usual, raced in pairs if usual.is_refusal)
-
-
-def _with_doubtful_keys(fit: Fit) -> Fit:
-    if any(change.store != "redis" for change in fit.wrong.changes):
-        return fit
-    return fit._replace(wrong=Mismatch([], []), doubtful=fit.rows)
+def _allows_successes(serial_run: ReferenceRun | None, answers: Sequence[Answer]) -> bool:
+    """Return whether a serial order refuses none of the requests that have succeeded in a race."""
+    if serial_run is None:
+        return True
+    for expected, actual in zip(serial_run.answers, answers, strict=False):
+        has_succeeded = not (actual.is_refusal or actual.is_error)
+        if has_succeeded and expected.is_refusal:
+            return False
+    return True

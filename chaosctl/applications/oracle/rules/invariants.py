@@ -1,330 +1,516 @@
-"""The properties of a trial. Each has one check, which returns an anomaly or None. `symptoms.py` has their words."""
+"""What must hold after every trial? Each invariant is a function, which returns an `Anomaly` if it is violated.
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Literal, NamedTuple
+Above each invariant stand the sentences that a report prints for it, so a search for the words of a finding ends at the
+rule that decided it. Most findings come from `changes_match_an_ending`.
+"""
 
-from chaosctl.applications.oracle.rules.endings import Case, Ending
-from chaosctl.applications.oracle.rules.traits import disturbed_traits, lost_traits
-from chaosctl.applications.oracle.wording.differences import cell_text
-from chaosctl.applications.records.trials import Answer, Change, Moment
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from chaosctl.applications.oracle.rules.anomalies import Anomaly, AnomalyType
+from chaosctl.applications.oracle.rules.endings import HELD, OTHER, Ending, EndingDiff, TrialAnalysis
+from chaosctl.applications.oracle.rules.traits import lost_traits, unexpected_traits
+from chaosctl.applications.records.trials import Answer, Change, Moment, Trial
 from chaosctl.applications.reference.behavior import is_among, is_like
-from chaosctl.applications.reference.comparison import Kind, Mismatch, by_kind, cells_at
+from chaosctl.applications.reference.comparison import Comparison, Kind, Mismatch, by_kind, cells_at
+from chaosctl.services.requests.scenario_output import failed_assertion
+
+LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
 
 RETRY_STATUSES = ("408", "409", "423", "425", "429")
 """These ask the client to try again: timeout, conflict, locked, too early, too many requests."""
 
-_WITH_WORK = (Ending.USUAL, Ending.TWICE, Ending.SERIAL, Ending.ONE_UNDONE)
-
-Name = Literal[
-    "no timeout",
-    "in doubt",
-    "stuck",
-    "stuck before",
-    "others harmed",
-    "others changed",
-    "no reference runs",
-    "too much",
-    "too little",
-    "unfinished",
-    "not undone",
-    "doubtful abort",
-    "doubtful rows",
-    "unusual count",
-    "unusual trait",
-    "claims work",
-    "denies work",
-    "same value",
-    "later wrong",
-    "deadlock",
-    "refused",
-    "both won",
-    "both won alike",
-    "same answer",
-    "unusual answer",
-    "scenario fails",
-]
+Invariant = Callable[[TrialAnalysis], Anomaly | None]
 
 
-class Anomaly(NamedTuple):
-    """What a check has found."""
-
-    name: Name
-    subjects: Sequence[str] = ()
-    """What is wrong, unless `rows` name it."""
-    facts: Mapping[str, object] = {}
-    rows: Mismatch = Mismatch([], [])
-    usual: Sequence[Change] = ()
-    ending: Ending = Ending.USUAL
-    """The ending with which the rows were compared, and whose changes are `usual`."""
+def find_anomalies(analysis: TrialAnalysis) -> Iterator[Anomaly]:
+    """Yield the first violation in each group of invariants, because later ones would show the same damage again."""
+    for group in _invariants_for(analysis.trial):
+        for invariant in group:
+            if anomaly := invariant(analysis):
+                yield anomaly
+                break
 
 
-Check = Callable[[Case], Anomaly | None]
+def _invariants_for(trial: Trial) -> Iterator[list[Invariant]]:
+    """Yield the groups of invariants that apply to a trial."""
+    if trial.in_doubt:  # The data is undecided then, and the transaction's locks may block any request.
+        yield [no_transaction_in_doubt]
+    else:
+        yield [calls_time_out, application_recovers]
+        if tests_data(trial):
+            yield [no_collateral_writes]
+            yield _invariants_of_own_work(trial)
+            yield [no_doubtful_changes]
+            yield [row_counts_within_range]
+    yield [later_requests_unaffected]
+    yield [scenario_passes]
 
 
-def find_anomalies(case: Case) -> Iterator[Anomaly]:
-    """Yield at most one of each group of checks. A later check of a group would only show the same damage again."""
-    trial = case.trial
-    groups: list[list[Check]] = [[gives_up_on_stubs, recovers]]
-    if trial.in_doubt:  # Its data is undecided, and its locks may stop any request.
-        groups = [[ends_its_branches]]
-    elif trial.answers and not (
-        trial.not_injected_reason or trial.fault.get("burst")
-    ):  # A burst tests only the recovery.
-        own_work: list[Check] = [ends_like_a_reference_run]
-        if trial.race and len(trial.answers) == 2:
-            own_work += [generated_values_unique, hides_deadlocks, refuses_no_valid_request, has_one_winner]
-            own_work += [keeps_answers_apart, answers_like_an_order]
-        own_work += [does_what_it_claims, undoes_what_it_refuses, has_usual_traits]
-        groups += [[no_collateral_writes], own_work, [leaves_no_doubt], [has_usual_counts]]
-    groups += [[serves_later_requests], [passes_scenario]]
-    for group in groups:
-        if anomaly := next(filter(None, (check(case) for check in group)), None):
-            yield anomaly
+def _invariants_of_own_work(trial: Trial) -> list[Invariant]:
+    invariants: list[Invariant] = [changes_match_an_ending]
+    if trial.race and len(trial.answers) == 2:
+        invariants += [
+            generated_values_unique,
+            no_deadlock_reaches_client,
+            no_valid_request_refused,
+            at_most_one_winner,
+            answers_unique,
+            answers_serializable,
+        ]
+    return [*invariants, success_implies_work, refusal_implies_no_work, traits_match]
 
 
-# The application goes on.
+def tests_data(trial: Trial) -> bool:
+    """Return whether the changes of a trial are judged. A burst of resets tests only the recovery."""
+    return bool(trial.answers) and not trial.not_injected_reason and not trial.fault.get("burst")
 
 
-def gives_up_on_stubs(case: Case) -> Anomaly | None:
-    """No program waits for ever for the answer of a stub."""
-    if not case.trial.hold.hung_s:
+# The request's own work. `harm.py` puts a sentence such as "Acknowledged work is lost" before the first four titles.
+
+TOO_MUCH = AnomalyType("doubled", "{sent}: {difference}")
+TOO_LITTLE = AnomalyType("lost", "{sent}: {difference}")
+UNFINISHED = AnomalyType("unfinished", "{sent}: {table}.{path} stays {cell_value}. {difference}")
+NOT_UNDONE = AnomalyType("not undone", "{sent}: it gave up, but {difference}")
+NO_REFERENCE = AnomalyType("lost", "{sent}: it has no reference runs.")
+
+
+def changes_match_an_ending(analysis: TrialAnalysis) -> Anomaly | None:
+    """Atomicity and serializability: the changes are those of one correct ending (`endings.py`).
+
+    A difference is `wrong` if no rule in `tolerances.py` explains it. After an abort, `Leftovers._grade` decides that.
+    """
+    closest = analysis.closest
+    if closest is None:
+        return Anomaly(NO_REFERENCE, doubt="They are lost.")
+    if not closest.wrong.changes:
         return None
-    program, stub = (str(case.trial.fault.get("when", {}).get(end, "a service")) for end in ("to", "from"))
-    return Anomaly("no timeout", [stub], {"program": program, "seconds": case.trial.hold.hung_s})
+
+    # The invariant is violated. The rest only chooses the best description.
+    is_too_much = _is_too_much(closest.wrong, analysis)
+    if is_too_much or closest.abort:
+        for row in closest.wrong.surplus:
+            if paths := analysis.unfinished_paths(row):  # Decided by `Statuses.unfinished_paths`.
+                facts = {"table": row.table, "path": paths[0]}
+                return _wrong_rows(UNFINISHED, closest)._replace(facts=facts, cell=(row, paths[0]))
+    if closest.abort:
+        leftovers = closest.abort.description
+        return _wrong_rows(NOT_UNDONE, closest)._replace(details=[f"It left {leftovers}."] if leftovers else [])
+    return _wrong_rows(TOO_MUCH if is_too_much else TOO_LITTLE, closest)
 
 
-def ends_its_branches(case: Case) -> Anomaly | None:
-    """Each prepared branch of a two-phase commit is committed or rolled back."""
-    left = case.trial.in_doubt
-    return Anomaly("in doubt", left.servers, {"seconds": left.waited_s}) if left else None
+def _wrong_rows(anomaly_type: AnomalyType, diff: EndingDiff) -> Anomaly:
+    return Anomaly(anomaly_type, rows=diff.wrong, ending=diff.ending, expected=diff.expected)
 
 
-def recovers(case: Case) -> Anomaly | None:
-    """After the fault, new requests are served."""
-    if case.trial.outage is None:
-        return None
-    return Anomaly("stuck before" if case.trial.not_injected_reason else "stuck")
-
-
-def serves_later_requests(case: Case) -> Anomaly | None:
-    """After the fault, new requests do what they did before it."""
-    later = case.trial.later_run
-    if later is None or (model := case.model(later.requests, later.race)) is None:
-        return None
-    usual = case.scope.own(model.changes)
-    fit = case.fit(Ending.USUAL, case.scope.own(later.changes) + case.scope.of_others(later.changes), usual)
-    rows = fit.wrong if fit.wrong.changes else fit.doubtful
-    return Anomaly("later wrong", rows=rows, usual=usual) if rows.changes else None
-
-
-def passes_scenario(case: Case) -> Anomaly | None:
-    """The user's own assertions hold."""
-    return None if case.trial.scenario.failure_output is None else Anomaly("scenario fails")
-
-
-# Other requests.
-
-
-def no_collateral_writes(case: Case) -> Anomaly | None:
-    """Rows of earlier requests change only as they do without a fault."""
-    rows = case.scope.of_others(case.trial.changes)
-    if not all(_may_be_upkeep(row, case) for row in rows):
-        return Anomaly("others harmed", rows=Mismatch(rows, []))
-    return Anomaly("others changed", rows=Mismatch(rows, [])) if rows else None
-
-
-def _may_be_upkeep(row: Change, case: Case) -> bool:
-    """A timer may be due where a program polls, and a program that starts may bring old rows up to date."""
-    warm_up = case.reference.warm_up
-    is_crash = case.trial.fault.get("kind") == "crash"
-    if is_crash and row.verb == "changed" and warm_up.role_of(str(case.trial.fault.get("target"))) != "server":
-        return True
-    return row.expires or (is_among(row.table, warm_up.polled) and not (is_crash and row.verb == "gone"))
-
-
-# The request's own work.
-
-
-def ends_like_a_reference_run(case: Case) -> Anomaly | None:
-    """The changes are those of one ending."""
-    if not case.fits:
-        return Anomaly("no reference runs")
-    ending, usual, wrong, _doubtful, _remarks, abort = case.fits[0]
-    if not wrong.changes:
-        return None
-    surplus = by_kind(wrong.surplus)
-    is_more = all(_is_more(surplus[kind], missing, case) for kind, missing in by_kind(wrong.missing).items())
-    for row in wrong.surplus if is_more or abort else ():
-        for path in case.unfinished(row):
-            state = f"{row.table}.{path} stays {cell_text(row, path)}"
-            return Anomaly(
-                "unfinished", facts={"state": state, "table": row.table}, rows=wrong, usual=usual, ending=ending
-            )
-    if abort:
-        return Anomaly("not undone", facts={"left": abort.name}, rows=wrong, usual=usual, ending=ending)
-    return Anomaly("too much" if is_more else "too little", rows=wrong, usual=usual, ending=ending)
-
-
-def _is_more(surplus: list[Change], missing: list[Change], case: Case) -> bool:
-    """Return whether rows have moved in their usual direction, but further. Unfinished jobs are late, however many."""
-    if len(surplus) != len(missing):
-        return len(surplus) > len(missing) and not is_among(missing[0].table, case.reference.warm_up.polled)
-    for path in {
-        path for pair in zip(surplus, missing, strict=True) for path in case.comparison.different_paths(*pair)
-    }:
-        found, usual = ([change.step_at(path) for change in side] for side in (surplus, missing))
-        if sum(map(abs, found)) <= sum(map(abs, usual)) or sum(found) * sum(usual) < 0:
+def _is_too_much(wrong: Mismatch, analysis: TrialAnalysis) -> bool:
+    """Return whether the trial has more in place of all that it lacks: more rows, or numbers that moved further."""
+    surplus_by_kind = by_kind(wrong.surplus)
+    for kind, missing in by_kind(wrong.missing).items():
+        surplus = surplus_by_kind[kind]
+        if len(surplus) == len(missing):
+            has_more = _have_moved_further(surplus, missing, analysis.comparison)
+        else:
+            may_be_waiting_jobs = is_among(missing[0].table, analysis.warm_up.polled)  # Late work, however many.
+            has_more = len(surplus) > len(missing) and not may_be_waiting_jobs
+        if not has_more:
             return False
     return True
 
 
-def does_what_it_claims(case: Case) -> Anomaly | None:
-    """A request that has changed nothing gets neither another status of success, nor the answer for "done already"."""
-    if case.trial.race or case.found or not case.fits or case.fits[0].ending is not Ending.NOTHING:
-        return None
-    name, last = case.request.name, case.trial.answers[-1]
-    # With the status of the first, as in GraphQL, that answer looks like any other error.
-    seconds = [each.answers[1] for each in case.reference.runs_of([name, name], "twice")]
-    is_done = len(case.trial.answers) > 1 and last.status != case.request.status and is_like(last, seconds)
-    return Anomaly("claims work", ["answers"]) if case.ends_with_other_success or is_done else None
+def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], comparison: Comparison) -> bool:
+    """Return whether all that differs is numbers that moved too far in the expected direction, such as +2 for +1."""
+    paths = set()
+    for actual, expected in zip(actual_rows, expected_rows, strict=True):
+        paths.update(comparison.different_paths(actual, expected))
+    for path in paths:
+        actual_steps = [row.step_at(path) for row in actual_rows]
+        expected_steps = [row.step_at(path) for row in expected_rows]
+        is_further = sum(map(abs, actual_steps)) > sum(map(abs, expected_steps))
+        is_opposite = sum(actual_steps) * sum(expected_steps) < 0
+        if is_opposite or not is_further:
+            return False
+    return True
 
 
-def undoes_what_it_refuses(case: Case) -> Anomaly | None:
-    """A refusal that no reference run explains tells the client that nothing has happened."""
-    if (
-        not (case.fits and case.found)
-        or case.fits[0].ending not in _WITH_WORK
-        or (case.trial.race and case.fits[0].abort)
-    ):
+DOUBTFUL_ABORT = AnomalyType("undone", "{sent}: it gave up, and left {leftovers}.", "Is that a right way to give up?")
+DIFFERENT_ROWS = AnomalyType("differs", "{sent}: {difference}", "Is it harmless if {subjects} ends like that?")
+ROWS_INSTEAD = AnomalyType(
+    "instead", "{sent}: {difference}", "The request did nothing else. May it leave that in {subjects}?"
+)
+EXTRA_ROWS = AnomalyType(
+    "extra", "{sent}: {difference}", "May the request leave that in {subjects}, beside its usual work?"
+)
+
+
+def no_doubtful_changes(analysis: TrialAnalysis) -> Anomaly | None:
+    """No change is one that only the user can judge.
+
+    `Tolerances.without_doubtful` and `endings._with_redis_in_doubt` decide that, or after an abort `find_abort`.
+    """
+    closest = analysis.closest
+    if closest is None or not closest.doubtful.changes:
         return None
-    answers = case.trial.answers
-    if case.trial.race:
-        serial = case.serial_answers(0) + case.serial_answers(1)
-        is_refused = any(each.is_refusal for each in answers) and not any(each.is_refusal for each in serial)
+    facts = {}
+    if closest.abort:
+        if closest.wrong.changes:
+            return None  # No answer of the user could make this abort right.
+        anomaly_type = DOUBTFUL_ABORT
+        facts["leftovers"] = closest.abort.description
+    elif closest.doubtful.missing:
+        anomaly_type = DIFFERENT_ROWS
+    elif closest.ending is Ending.NOTHING:
+        # A refund in place of the goods and one beside them are two questions, so that one answer does not hide both.
+        anomaly_type = ROWS_INSTEAD
     else:
-        is_refused = all(each.is_refusal for each in answers) and all(case.has_failed)
-    return Anomaly("denies work", ["answers"]) if is_refused else None
+        anomaly_type = EXTRA_ROWS
+    return Anomaly(anomaly_type, facts=facts, rows=closest.doubtful, ending=closest.ending, expected=closest.expected)
 
 
-def leaves_no_doubt(case: Case) -> Anomaly | None:
-    """No change is one that only the user can judge."""
-    if not case.fits or not case.fits[0].doubtful.changes:
+CLAIMS_WORK = AnomalyType(
+    "claims work",
+    "{sent}: it got {statuses}, and changed nothing.",
+    "Does the last answer tell the client that the request failed?",
+)
+
+
+def success_implies_work(analysis: TrialAnalysis) -> Anomaly | None:
+    """A request that has changed nothing gets neither another status of success, nor the answer for "done already"."""
+    closest, request = analysis.closest, analysis.request
+    has_done_nothing = closest is not None and closest.ending is Ending.NOTHING and not analysis.actual
+    if analysis.trial.race or not has_done_nothing:
         return None
-    fit = case.fits[0]
-    if fit.abort is None:
-        return Anomaly("doubtful rows", rows=fit.doubtful, usual=fit.usual, ending=fit.ending)
-    if fit.wrong.changes:  # No answer could make this ending right.
-        return None
-    return Anomaly(
-        "doubtful abort", facts={"remains": fit.abort.name}, rows=fit.doubtful, usual=fit.usual, ending=fit.ending
-    )
-
-
-def has_usual_counts(case: Case) -> Anomaly | None:
-    """Where the number of new rows varies, it stays within that of the reference runs."""
-    found = by_kind(case.found)
-    for kind, counts in sorted(case.comparison.unsteady.items()) if case.fits else ():
-        count, fewest = len(found[kind]), 0 if all(case.has_failed) else min(counts)
-        if kind[0] != "redis" and kind[2] == "new" and not fewest <= count <= max(counts):
-            nearest = case.comparison.rows(kind)[counts.index(fewest if count < fewest else max(counts))]
-            facts = {"count": count, "fewest": min(counts), "most": max(counts)}
-            return Anomaly("unusual count", facts=facts, rows=Mismatch(found[kind], nearest))
+    last = analysis.trial.answers[-1]
+    answers_to_repeat = [run.answers[1] for run in analysis.reference.runs_of([request.name, request.name], "twice")]
+    # If "done already" has the status of a success, as in GraphQL, it looks like any other error.
+    says_done_already = analysis.is_retried and last.status != request.status and is_like(last, answers_to_repeat)
+    if says_done_already or analysis.ends_with_other_success:
+        return Anomaly(CLAIMS_WORK, ["answers"])
     return None
 
 
-def has_usual_traits(case: Case) -> Anomaly | None:
-    """The usual changes hit the usual rows, and keep the order in arrays and the times in texts."""
-    for words, rows in [*lost_traits(case), *disturbed_traits(case)] if case.fits else ():
-        return Anomaly("unusual trait", facts={"trait": words}, rows=rows, usual=rows.missing)
+DENIES_WORK = AnomalyType(
+    "denies work", "{sent}: it got {statuses}, but all its work is done.", "May a refused request take effect?"
+)
+
+
+def refusal_implies_no_work(analysis: TrialAnalysis) -> Anomaly | None:
+    """A request that is refused, unlike in its reference runs, has no effect, because its client will assume so."""
+    trial, closest = analysis.trial, analysis.closest
+    if closest is None or not analysis.actual:
+        return None
+    is_work_done = closest.ending in (Ending.NO_FAULT, Ending.TWICE, Ending.SERIAL, Ending.ONE_UNDONE)
+    has_loser_aborted = trial.race and closest.abort
+    if has_loser_aborted or not is_work_done:
+        return None
+
+    refusals = [answer.is_refusal for answer in trial.answers]
+    if trial.race:
+        serial_answers = analysis.serial_answers(HELD) + analysis.serial_answers(OTHER)
+        is_refused = any(refusals) and not any(answer.is_refusal for answer in serial_answers)
+    else:
+        is_refused = all(refusals) and all(analysis.has_failed)
+    return Anomaly(DENIES_WORK, ["answers"]) if is_refused else None
+
+
+COUNT_OUT_OF_RANGE = AnomalyType(
+    "varies more",
+    "{sent}: {subjects} gained {count}. Without a fault, it gains {fewest} to {most}.",
+    "May that number vary so much?",
+)
+
+
+def row_counts_within_range(analysis: TrialAnalysis) -> Anomaly | None:
+    """Where the number of new rows varies without a fault, it stays within the range of the reference runs."""
+    if analysis.closest is None:
+        return None
+    actual = by_kind(analysis.actual)
+    for kind, counts in sorted(analysis.comparison.varying_counts.items()):
+        store, _table, verb = kind
+        if store == "redis" or verb != "new":
+            continue
+        count, fewest, most = len(actual[kind]), min(counts), max(counts)
+        if count > most:
+            nearest_count = most
+        elif count < fewest and not all(analysis.has_failed):
+            nearest_count = fewest
+        else:
+            continue
+        nearest_rows = analysis.comparison.rows_by_run(kind)[counts.index(nearest_count)]
+        facts = {"count": count, "fewest": fewest, "most": most}
+        return Anomaly(COUNT_OUT_OF_RANGE, facts=facts, rows=Mismatch(actual[kind], nearest_rows))
     return None
+
+
+OTHER_TRAIT = AnomalyType(
+    "other trait", "{sent}: among the rows with {trait}, {difference}", "Is that difference in {subjects} harmless?"
+)
+
+
+def traits_match(analysis: TrialAnalysis) -> Anomaly | None:
+    """The changes hit the expected rows, and keep the order in arrays and the times in texts (`traits.py`)."""
+    if analysis.closest is None:
+        return None
+    mismatches = [*lost_traits(analysis), *unexpected_traits(analysis)]
+    if not mismatches:
+        return None
+    first = mismatches[0]
+    return Anomaly(OTHER_TRAIT, facts={"trait": first.description}, rows=first.rows, expected=first.rows.missing)
 
 
 # Races.
 
+SAME_VALUE = AnomalyType("race", "{sent}: both got the same value. {difference}")
 
-def generated_values_unique(case: Case) -> Anomaly | None:
+
+def generated_values_unique(analysis: TrialAnalysis) -> Anomaly | None:
     """A value that is new for each request, such as the number of an invoice, is so in a race too."""
-    if not case.fits or case.fits[0].ending is not Ending.SERIAL:
+    closest = analysis.closest
+    if closest is None or closest.ending is not Ending.SERIAL:
         return None
-    found, usual = by_kind(case.found), by_kind(case.fits[0].usual)
-    for kind, path in sorted(case.comparison.views):
-        is_comparable = len(cells_at(path, found[kind])) == len(cells_at(path, usual[kind]))
-        if is_comparable and _repeats(path, found[kind]) > _repeats(path, usual[kind]) and _is_unique(kind, path, case):
-            rows = Mismatch(found[kind], usual[kind])
-            return Anomaly("same value", facts={"path": path}, rows=rows, ending=Ending.SERIAL)
+    actual_by_kind, expected_by_kind = by_kind(analysis.actual), by_kind(closest.expected)
+    for kind, path in sorted(analysis.comparison.projections):
+        actual, expected = actual_by_kind[kind], expected_by_kind[kind]
+        if len(cells_at(path, actual)) != len(cells_at(path, expected)):
+            continue
+        has_more_repeats = _count_repeats(path, actual) > _count_repeats(path, expected)
+        if has_more_repeats and _is_generated(kind, path, analysis.comparison):
+            return Anomaly(SAME_VALUE, facts={"path": path}, rows=Mismatch(actual, expected), ending=Ending.SERIAL)
     return None
 
 
-def _values(path: str, rows: Iterable[Change]) -> list[object]:
-    return [new for _old, new in cells_at(path, rows) if new is not None and not isinstance(new, Moment)]
+def _is_generated(kind: Kind, path: str, comparison: Comparison) -> bool:
+    """Return whether a value varies, and no two reference runs have the same."""
+    values: list[object] = []
+    for rows in comparison.rows_by_run(kind):
+        values += set(_values_without_times(path, rows))
+    return not comparison.is_exact(kind, path) and len(set(values)) == len(values)
 
 
-def _repeats(path: str, rows: list[Change]) -> int:
-    values = _values(path, rows)
+def _count_repeats(path: str, rows: list[Change]) -> int:
+    values = _values_without_times(path, rows)
     return len(values) - len(set(values))
 
 
-def _is_unique(kind: Kind, path: str, case: Case) -> bool:
-    """Return whether a value varies, and no two reference runs have the same."""
-    values = [value for rows in case.comparison.rows(kind) for value in set(_values(path, rows))]
-    return not case.comparison.is_whole(kind, path) and len(set(values)) == len(values)
+def _values_without_times(path: str, rows: Iterable[Change]) -> list[object]:
+    return [new for _old, new in cells_at(path, rows) if not isinstance(new, Moment | None)]
 
 
-def hides_deadlocks(case: Case) -> Anomaly | None:
-    """A deadlock is retried, or refused like any other conflict."""
-    answers = zip(case.trial.answers, case.has_failed, strict=True)
-    is_shown = any(has_failed and not answer.is_refusal for answer, has_failed in answers)
-    return Anomaly("deadlock") if case.trial.observation.has_deadlock and is_shown else None
+DEADLOCK = AnomalyType("deadlock", "{sent}: the database found a deadlock, and a client got the error.")
 
 
-def refuses_no_valid_request(case: Case) -> Anomaly | None:
-    """Some order refuses each request that the race has refused for good."""
-    answers = case.trial.answers
-    refused = [n for n, answer in enumerate(answers) if answer.is_refusal and answer.status.isdigit()]
-    refused = [n for n in refused if answers[n].status not in RETRY_STATUSES and not case.has_lost_lock(n)]
-    if not refused or not all(case.orders):
+def no_deadlock_reaches_client(analysis: TrialAnalysis) -> Anomaly | None:
+    """After a deadlock, the application retries, or refuses the request as in any other conflict."""
+    if not analysis.trial.observation.has_deadlock:
         return None
-    for serial in zip(case.serial_answers(0), case.serial_answers(1), strict=True):
-        if all(serial[n].is_refusal or serial[n].is_error for n in refused):
-            return None
-    return Anomaly("refused", ["answers"])
-
-
-def has_one_winner(case: Case) -> Anomaly | None:
-    """Two requests do not both succeed if each order turns the second one down."""
-    answers = case.trial.answers
-    if not all(case.orders) or any(answer.is_refusal for answer in answers):
-        return None
-    firsts = [[reference_run.answers[0] for reference_run in reference_runs] for reference_runs in case.orders]
-    seconds = [reference_runs[0].answers[1] for reference_runs in case.orders]
-    if not all(map(is_like, answers, firsts)) or not all(map(_is_turned_down, seconds, firsts[::-1])):
-        return None
-    is_alike = case.trial.race == "twice" and answers[0].digest == answers[1].digest
-    return Anomaly("both won alike" if is_alike else "both won", ["answers"], {"status": seconds[0].status})
-
-
-def _is_turned_down(second: Answer, if_first: Sequence[Answer]) -> bool:
-    """Return whether the later request of a reference run was refused: by its status, or by its shape with the same status."""
-    return second.is_refusal or (second.status == if_first[0].status and not is_like(second, if_first))
-
-
-def keeps_answers_apart(case: Case) -> Anomaly | None:
-    """If no two users ever get the same answer, neither do those of a race."""
-    first, second = case.trial.answers
-    if case.trial.race != "two-users" or first != second or any(case.has_failed) or not case.orders[0]:
-        return None
-    reference_runs = case.orders[0] + case.reference.runs_of(case.trial.requests[:1])
-    answers = [answer for reference_run in reference_runs for answer in reference_run.answers]
-    digests = {answer.digest for answer in answers if (answer.status, answer.shape) == (first.status, first.shape)}
-    return Anomaly("same answer", ["answers"]) if len(digests) == len(answers) else None
-
-
-def answers_like_an_order(case: Case) -> Anomaly | None:
-    """An answer whose status shows no error is one that some order gives. It may be a refusal with status 200."""
-    is_done = bool(case.fits) and case.fits[0].ending in (Ending.ONCE, Ending.SERIAL)
-    for position, answer in enumerate(case.trial.answers if all(case.orders) else ()):
-        if answer.status == "202" and is_done:  # It has promised the work, and no more.
-            continue
-        if case.has_failed[position] and not (answer.is_error or answer.is_refusal or case.has_lost_lock(position)):
-            return Anomaly("unusual answer", ["answers"])
+    for answer, has_failed in zip(analysis.trial.answers, analysis.has_failed, strict=True):
+        if has_failed and not answer.is_refusal:
+            return Anomaly(DEADLOCK)
     return None
+
+
+WRONGLY_REFUSED = AnomalyType("refused", "{sent}: the answers were {statuses}. One after the other, they are {serial}.")
+
+
+def no_valid_request_refused(analysis: TrialAnalysis) -> Anomaly | None:
+    """If a race refuses a request for good, as with status 400, some serial order refuses it too."""
+    refused = []
+    for position, answer in enumerate(analysis.trial.answers):
+        is_final = answer.status.isdigit() and answer.status not in RETRY_STATUSES
+        if answer.is_refusal and is_final and not analysis.has_lost_lock(position):
+            refused.append(position)
+    if not refused or not analysis.knows_both_orders:
+        return None
+    for answers in analysis.serial_outcomes:
+        if all(answers[position].is_refusal or answers[position].is_error for position in refused):
+            return None
+    return Anomaly(
+        WRONGLY_REFUSED,
+        ["answers"],
+        facts={"serial": " and ".join(answer.status for answer in analysis.runs_held_first[0].answers)},
+        details=["A client does not repeat a request after that status. It would after 409."],
+    )
+
+
+BOTH_WON = AnomalyType("race", "{sent}: both succeeded. One after the other, one is refused ({status}).")
+BOTH_WON_ALIKE = AnomalyType(
+    "succeeds twice", BOTH_WON.title, "The data is right. Is a second success harmless, as for a logout?"
+)
+
+
+def at_most_one_winner(analysis: TrialAnalysis) -> Anomaly | None:
+    """Two requests do not both succeed if each serial order turns the second one down."""
+    held, other = analysis.trial.answers
+    if held.is_refusal or other.is_refusal or not analysis.knows_both_orders:
+        return None
+    held_if_first = [run.answers[0] for run in analysis.runs_held_first]
+    other_if_first = [run.answers[0] for run in analysis.runs_other_first]
+    _, other_if_second = analysis.runs_held_first[0].answers
+    _, held_if_second = analysis.runs_other_first[0].answers
+
+    have_both_won = is_like(held, held_if_first) and is_like(other, other_if_first)
+    must_one_lose = _is_turned_down(held_if_second, held_if_first) and _is_turned_down(other_if_second, other_if_first)
+    if not (have_both_won and must_one_lose):
+        return None
+    is_same_answer = analysis.trial.race == "twice" and held.digest == other.digest
+    anomaly_type = BOTH_WON_ALIKE if is_same_answer else BOTH_WON
+    return Anomaly(anomaly_type, ["answers"], facts={"status": other_if_second.status})
+
+
+def _is_turned_down(if_second: Answer, if_first: Sequence[Answer]) -> bool:
+    """Return whether a request is refused if it comes second: by its status, or by another body with status 200."""
+    has_other_body = if_second.status == if_first[0].status and not is_like(if_second, if_first)
+    return if_second.is_refusal or has_other_body
+
+
+SAME_ANSWER = AnomalyType(
+    "same answer",
+    "{sent}: both got the same answer. Without a race, each gets its own.",
+    "May two users get the same answer?",
+)
+
+
+def answers_unique(analysis: TrialAnalysis) -> Anomaly | None:
+    """If no two users get the same answer in the reference runs, neither do those of a race."""
+    if analysis.trial.race != "two-users" or not analysis.runs_held_first:
+        return None
+    held, other = analysis.trial.answers
+    if held != other or any(analysis.has_failed):
+        return None
+    runs = analysis.runs_held_first + analysis.reference.runs_of([analysis.request.name])
+    answers = [answer for run in runs for answer in run.answers]
+    digests = {answer.digest for answer in answers if (answer.status, answer.shape) == (held.status, held.shape)}
+    are_always_different = len(digests) == len(answers)
+    return Anomaly(SAME_ANSWER, ["answers"]) if are_always_different else None
+
+
+OTHER_ANSWER = AnomalyType(
+    "other answer",
+    "{sent}: the answers were {statuses}, and one has a status or fields that no order gives.",
+    "The data is right. Can a client go on after that answer?",
+)
+
+
+def answers_serializable(analysis: TrialAnalysis) -> Anomaly | None:
+    """Some serial order gives each answer that looks like a success. Any other may be a refusal with status 200."""
+    if not analysis.knows_both_orders:
+        return None
+    closest = analysis.closest
+    is_work_done = closest is not None and closest.ending in (Ending.ONCE, Ending.SERIAL)
+    for position, answer in enumerate(analysis.trial.answers):
+        if answer.status == "202" and is_work_done:  # "Accepted" promises the work, and no more.
+            continue
+        looks_like_success = not (answer.is_error or answer.is_refusal)
+        if looks_like_success and analysis.has_failed[position] and not analysis.has_lost_lock(position):
+            return Anomaly(OTHER_ANSWER, ["answers"])
+    return None
+
+
+# Other requests.
+
+OTHERS_HARMED = AnomalyType("harms others", "{sent}: the data of earlier requests changed. There, {difference}")
+OTHERS_CHANGED = AnomalyType(
+    "touches others", OTHERS_HARMED.title, "Is a timer or a restart meant to change {subjects} like that?"
+)
+
+
+def no_collateral_writes(analysis: TrialAnalysis) -> Anomaly | None:
+    """Rows of earlier requests change only as they do without a fault. `Scope.of_others` finds those that do not."""
+    rows = analysis.scope.of_others(analysis.trial.changes)
+    if not rows:
+        return None
+    may_be_harmless = all(_may_be_maintenance(row, analysis) for row in rows)
+    return Anomaly(OTHERS_CHANGED if may_be_harmless else OTHERS_HARMED, rows=Mismatch(rows, []))
+
+
+def _may_be_maintenance(row: Change, analysis: TrialAnalysis) -> bool:
+    """Return whether an expiry, a timer or the start of a program may have made this change on purpose."""
+    if row.expires:
+        return True
+    fault = analysis.trial.fault
+    if fault.get("kind") == "crash":
+        if row.verb == "gone":
+            return False
+        has_program_restarted = analysis.warm_up.role_of(str(fault.get("target"))) != "server"
+        if row.verb == "changed" and has_program_restarted:
+            return True
+    return is_among(row.table, analysis.warm_up.polled)
+
+
+LATER_WRONG = AnomalyType("stays wrong", "After a fault in {request}, later requests go wrong: {difference}")
+
+
+def later_requests_unaffected(analysis: TrialAnalysis) -> Anomaly | None:
+    """After the fault, new requests do what they did before it."""
+    later = analysis.trial.later_run
+    if later is None:
+        return None
+    baseline = analysis.baseline(later.requests, later.race)
+    if baseline is None:
+        return None
+    actual = analysis.scope.own(later.changes) + analysis.scope.of_others(later.changes)
+    diff = analysis.diff(Ending.NO_FAULT, actual, expected=analysis.scope.own(baseline.changes))
+    if diff.is_match:
+        return None
+    return Anomaly(LATER_WRONG, rows=diff.wrong if diff.wrong.changes else diff.doubtful, expected=diff.expected)
+
+
+# Liveness, and the user's own assertions. The runner measures these, in the module that each docstring names.
+
+NO_TIMEOUT = AnomalyType(
+    "hangs", "{request}: {program} still waited for {subjects} after {seconds:.0f} s. It needs a timeout."
+)
+
+
+def calls_time_out(analysis: TrialAnalysis) -> Anomaly | None:
+    """No program waits for ever for the answer of a stub (`execution/holds.py`)."""
+    trial = analysis.trial
+    if not trial.hold.hung_s:
+        return None
+    held_answer = trial.fault.get("when", {})
+    stub, program = held_answer.get("from", "a service"), held_answer.get("to", "a service")
+    return Anomaly(NO_TIMEOUT, [str(stub)], facts={"program": program, "seconds": trial.hold.hung_s})
+
+
+IN_DOUBT = AnomalyType(
+    "in doubt", "{request} left a transaction in doubt: it was still prepared on {subjects} after {seconds:.0f} s."
+)
+
+
+def no_transaction_in_doubt(analysis: TrialAnalysis) -> Anomaly | None:
+    """Each prepared branch of a two-phase commit is committed or rolled back (`execution/branches.py`)."""
+    in_doubt = analysis.trial.in_doubt
+    if in_doubt is None:
+        return None
+    details = [
+        "A prepared branch keeps its locks until a program commits it or rolls it back. chaosctl rolled it back.",
+        "If the application's recovery takes longer, shorten its timers, or raise expect.deadline.",
+    ]
+    doubt = "" if in_doubt.is_proven else "chaosctl waited only briefly, because no recovery came in an earlier trial."
+    return Anomaly(IN_DOUBT, in_doubt.servers, facts={"seconds": in_doubt.waited_s}, details=details, doubt=doubt)
+
+
+STUCK = AnomalyType("stuck", "After a fault in {request}, the application {outage}.")
+STUCK_BEFORE = AnomalyType("stuck", "The application {outage}, after an earlier trial.")
+
+
+def application_recovers(analysis: TrialAnalysis) -> Anomaly | None:
+    """After the fault, the application serves new requests (`execution/recovery.py`)."""
+    outage = analysis.trial.outage
+    if outage is None:
+        return None
+    facts = {"outage": "was stuck until restarted" if outage.did_restart_help else "did not recover"}
+    if analysis.trial.not_injected_reason:
+        return Anomaly(STUCK_BEFORE, facts=facts, details=[outage.what], doubt="No probe showed which one.")
+    doubt = "" if outage.is_proven else f"It may have sold out, or its work may be late. {LATE_ADVICE}"
+    return Anomaly(STUCK, facts=facts, details=[outage.what], doubt=doubt)
+
+
+SCENARIO_FAILS = AnomalyType("scenario fails", "The scenario fails: {assertion}")
+
+
+def scenario_passes(analysis: TrialAnalysis) -> Anomaly | None:
+    """The assertions of the user's scenario hold (`execution/scenario_check.py`)."""
+    output = analysis.trial.scenario.failure_output
+    if output is None:
+        return None
+    return Anomaly(SCENARIO_FAILS, facts={"assertion": failed_assertion(output)}, details=output)

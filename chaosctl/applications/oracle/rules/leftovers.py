@@ -1,17 +1,19 @@
-"""Judges what a transaction leaves if it gives up, as TCC, a saga and XA do. `states.py` reads its words.
+"""May a transaction leave this row behind if it aborts, as TCC, a saga and XA do?
 
 H. Garcia-Molina and K. Salem, "Sagas" (SIGMOD 1987): either all steps are done, or each that was done is compensated.
+Unlike a rollback, compensation leaves rows and calls behind. `Leftovers._grade` decides on each of these *leftovers*:
 
-    it leaves                                                               that is
-    a *record*: a row whose state has a word for giving up                  right
-    entries of a ledger whose amounts cancel out                            right
-    a log without amounts, written together with work that was undone       right
-    a record that replaces the word for done: "refunded", "refund_failed"   a doubt, unless an amount is back too
-    a usual row or call beside an unusual one: a charge and a refund?       a doubt
-    a usual row that may belong to the record: an item of the order?        a doubt
-    any other usual row or call, an amount that has moved, unfinished work  wrong
+    leftover                                                                    grade
+    an *abort record*: a row with a status such as "cancelled"                  right
+    entries of a ledger whose amounts cancel out                                right
+    a log without amounts, written together with work that was undone           right
+    an abort record that was done before: "refunded", or "refund_failed"?       doubtful, unless an amount is back too
+    a regular row or call beside an irregular one: a charge and its refund?     doubtful
+    a regular row that may belong to the abort record: an item of the order?    doubtful
+    any other regular row or call, an amount that has moved, unfinished work    wrong
 
-The user is asked about the doubts of each ending, unless an abort without any fault has the same.
+A row is *regular* if a successful transaction writes one like it. The user is asked about doubtful leftovers, unless a
+planned abort has the same (`aborts.py`).
 """
 
 from collections import Counter
@@ -19,271 +21,372 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from math import fsum
 
-from chaosctl.applications.oracle.rules.statuses import States, is_word, numbers_at, values_in
+from chaosctl.applications.oracle.rules.statuses import Statuses, is_text, moves_amount, values_in
 from chaosctl.applications.records.trials import Change, Moment
-from chaosctl.applications.reference.comparison import by_kind, kind_of
+from chaosctl.applications.reference.comparison import by_kind, kind_of, new_value, tables_of
 from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK
 
 
 class Grade(Enum):
-    """What a row that is left says about an abort."""
+    """Whether an abort may leave a row."""
 
     RIGHT = auto()
-    DOUBT = auto()
+    DOUBTFUL = auto()
     WRONG = auto()
 
 
-class Remains:
-    """The `rows` that are left beside the work of the attempts that were done."""
+class Leftovers:
+    """The `rows` that a trial has beyond the work of its successful attempts."""
 
-    def __init__(self, rows: Sequence[Change], states: States) -> None:
+    def __init__(self, rows: Sequence[Change], statuses: Statuses) -> None:
         self.rows = rows
-        self._states = states
-        self._usual = by_kind(states.rows)
-        self.records = list(filter(self._is_record, rows))
-        self.possible_records = [row for row in rows if row in self.records or self._may_be_record(row)]
-        self._others = by_kind(row for row in rows if row not in self.possible_records)
-        self.unusual = [row for row in rows if row not in self.possible_records and self._is_unusual(row)]
+        self._statuses = statuses
+        self._regular_by_kind = by_kind(statuses.done_rows)
+        self.abort_records = [row for row in rows if self._is_abort_record(row)]
+        self.possible_records = [row for row in rows if row in self.abort_records or self._may_be_abort_record(row)]
+        """The abort records, and the rows with a weaker sign of an abort."""
+        work = [row for row in rows if row not in self.possible_records]
+        self._work_by_kind = by_kind(work)
+        self._irregular = [row for row in work if self._is_irregular(row)]
+
+    # Was there an abort at all? Three levels of evidence, the strongest first.
 
     @property
-    def is_evident(self) -> bool:
-        """Whether the application has plainly tried to undo something."""
-        return bool(self.records) or any(map(self._reversed_amounts, self.unusual))
+    def is_abort_evident(self) -> bool:
+        """Whether the application has plainly tried to undo something, by a status or by a reversed amount."""
+        return bool(self.abort_records) or any(self._reversed_amounts(row) for row in self._irregular)
 
     @property
-    def is_possible(self) -> bool:
-        has_other_word = any(self._usual[kind_of(row)] for row in self.unusual)
-        return has_other_word or self.may_break_promise
+    def is_abort_likely(self) -> bool:
+        """Whether some row may record an abort, or may compensate another."""
+        regular = [row for row in self.rows if row not in self._irregular]
+        return bool(self.possible_records) or any(self._may_be_compensated(row) for row in regular)
 
     @property
-    def may_break_promise(self) -> bool:
-        """Whether it may be an abort even after an answer of success. One odd word is none."""
-        usual = [row for row in self.rows if row not in self.unusual]
-        return bool(self.possible_records) or any(map(self._has_counterpart, usual))
+    def is_abort_possible(self) -> bool:
+        """Whether there is at least an odd value in a table that a success writes too."""
+        has_odd_value = any(self._regular_like(row) for row in self._irregular)
+        return has_odd_value or self.is_abort_likely
+
+    # The grade of each row.
 
     def graded(self, grade: Grade) -> list[Change]:
         return [row for row in self.rows if self._grade(row) is grade]
 
     def _grade(self, row: Change) -> Grade:
+        if row in self.abort_records:
+            return self._grade_abort_record(row)
         if row in self.possible_records:
-            return self._grade_of_record(row)
-        if self._states.unfinished(row) or row.verb == "gone" or self._is_surplus_refund(row):
+            return Grade.DOUBTFUL
+        if row.verb == "gone" or self._statuses.unfinished_paths(row):
             return Grade.WRONG
         if row.verb == "changed":
-            paths = row.cells.keys() - self._states.other_words(row)
-            return Grade.DOUBT if self.are_notes(row, paths) else Grade.WRONG
-        if grade := self._grade_of_ledger(row):
-            return grade
-        if self._is_decision(row) or self._is_barrier(row):
+            return self._grade_update(row)
+        return self._grade_new_row(row)
+
+    def _grade_abort_record(self, row: Change) -> Grade:
+        moved_numbers = [path for path, (old, _new) in row.cells.items() if isinstance(old, float)]
+        if not all(self._may_be_version(row, path) for path in moved_numbers):
+            return Grade.WRONG
+        # A second status may name the step at which the transaction gave up, or say that the money is still taken.
+        has_second_status = self._has_unfinished_text(row) or self._statuses.done_paths(row)
+        if moved_numbers or has_second_status or self._may_be_failed_refund(row):
+            return Grade.DOUBTFUL
+        return Grade.RIGHT
+
+    def _grade_update(self, row: Change) -> Grade:
+        """Return WRONG if an old row is not as before, such as a balance, unless it differs only in bookkeeping."""
+        paths = row.cells.keys() - self._statuses.aborted_paths(row)
+        return Grade.DOUBTFUL if self.is_bookkeeping(row, paths) else Grade.WRONG
+
+    def _grade_new_row(self, row: Change) -> Grade:
+        if self._is_surplus_refund(row):
+            return Grade.WRONG
+        if amount_paths := self._ledger_amounts(row):
+            return self._grade_ledger_entry(row, amount_paths)
+        if self._is_abort_decision(row) or self._is_barrier(row):
             return Grade.RIGHT
-        is_open = row in self.unusual or self._has_counterpart(row) or self._may_belong_to_record(row)
-        return Grade.DOUBT if is_open else Grade.WRONG
+        if row in self._irregular or self._may_be_compensated(row) or self._may_be_side_effect(row):
+            return Grade.DOUBTFUL
+        return Grade.WRONG  # A step of the transaction was done, and nothing has compensated it.
 
-    # Records.
+    def _grade_ledger_entry(self, row: Change, amount_paths: set[str]) -> Grade:
+        entries = self._work_like(row)
+        if not all(_cancel_out(path, entries) for path in amount_paths):
+            return Grade.WRONG
+        # A sum of zero is not enough, because the two halves of a completed transfer cancel out too.
+        reversals = self._irregular_like(row)
+        if len(entries) == 2 * len(reversals):
+            return Grade.RIGHT
+        return Grade.DOUBTFUL if reversals or self.abort_records else Grade.WRONG
 
-    def _is_record(self, row: Change) -> bool:
-        """A word that was never seen to change counts if a reference run gives up with it, in place of the usual row."""
-        states = self._states
-        return any(states.is_state(row, path) or states.has_runs_alone(row, path) for path in states.other_words(row))
+    # Abort records.
 
-    def _may_be_record(self, row: Change) -> bool:
-        is_on_its_way = any(is_word(row.cells[path][1]) for path in self._states.unfinished(row))
-        return bool(self._states.other_signs(row)) and not is_on_its_way
-
-    def _grade_of_record(self, row: Change) -> Grade:
-        states = self._states
-        moved = [path for path, (old, _new) in row.cells.items() if isinstance(old, float)]
-        if row not in self.records:
-            return Grade.DOUBT
-        if moved:
-            return Grade.DOUBT if all(self._may_count(row, path) for path in moved) else Grade.WRONG
-        # A second state may name the step at which it gave up, or say that the money is still taken.
-        has_second_state = any(is_word(row.cells[path][1]) for path in states.unfinished(row) + states.finished(row))
-        return Grade.DOUBT if has_second_state or self._may_be_failed_refund(row) else Grade.RIGHT
-
-    def _may_be_failed_refund(self, row: Change) -> bool:
-        """Only a new word says that the work of this row was taken back, and no amount shows it."""
-        states = self._states
-        is_new = any(
-            states.was_done(row, path) and not states.has_reference_runs(row, path) for path in states.other_words(row)
-        )
-        return is_new and not self._has_amount_back(row)
-
-    def _has_amount_back(self, row: Change) -> bool:
-        """Return whether the commit of such a row moves an amount, which is now as before."""
-        for usual in self._undone_companions(row):
-            is_balance = usual.verb == "changed" and any(map(usual.step_at, usual.cells))
-            if is_balance or any(map(self._reversed_amounts, self._others[kind_of(usual)])):
+    def _is_abort_record(self, row: Change) -> bool:
+        """Return whether a row says "aborted": in a status column, or in the same way as a planned abort does."""
+        statuses = self._statuses
+        for path in statuses.aborted_paths(row):
+            if statuses.is_status_column(row, path):
+                return True
+            if statuses.matches_planned_abort(row, path) and statuses.is_aborted_in_place(row.table):
                 return True
         return False
 
-    def _is_decision(self, row: Change) -> bool:
-        """A coordinator logs "abort" in place of "commit", and all other work is gone.
+    def _may_be_abort_record(self, row: Change) -> bool:
+        return bool(self._statuses.maybe_aborted_paths(row)) and not self._has_unfinished_text(row)
 
-        With an amount it may be a refund, unless the row usually waits for its word.
-        """
-        has_other_work = any(each.table != row.table for each in self._states.rows)
-        is_alone = all(each.table == row.table and self._states.other_words(each) for each in self.rows)
-        is_single = row.store == "table" and len(self._usual[kind_of(row)]) == 1
-        if not (has_other_work and is_alone and is_single):
+    def _has_unfinished_text(self, row: Change) -> bool:
+        return any(is_text(new_value(row, path)) for path in self._statuses.unfinished_paths(row))
+
+    def _may_be_failed_refund(self, row: Change) -> bool:
+        """Return whether a row went from done to an unknown status, and no amount shows that its work is undone."""
+        statuses = self._statuses
+        for path in statuses.aborted_paths(row):
+            if statuses.was_done(row, path) and not statuses.matches_planned_abort(row, path):
+                return not self._has_amount_back(row)
+        return False
+
+    def _is_abort_decision(self, row: Change) -> bool:
+        """Return whether this is a coordinator's log with "abort" in place of "commit", and all other work is gone."""
+        statuses = self._statuses
+        regular = self._regular_like(row)
+        if row.store != "table" or len(regular) != 1:
             return False
-        passed = self._usual[kind_of(row)][0].passed
-        return not self._numbers(row) or all(None in passed.get(path, ()) for path in self._states.other_words(row))
+        success_has_other_work = bool(tables_of(statuses.done_rows) - {row.table})
+        is_all_that_is_left = all(each.table == row.table and statuses.aborted_paths(each) for each in self.rows)
+        if not (success_has_other_work and is_all_that_is_left):
+            return False
+        if not self._number_paths(row):
+            return True
+        # With an amount it may be a refund, unless a success also writes the row first and its decision later.
+        return all(None in regular[0].passed.get(path, ()) for path in statuses.aborted_paths(row))
 
-    def are_notes(self, row: Change, paths: Iterable[str]) -> bool:
-        """Return whether an abort may leave these cells in a row: a time, the text of an error, or a version."""
-        usual = {path for each in self._usual[kind_of(row)] for path in each.cells}
+    def is_bookkeeping(self, row: Change, paths: Iterable[str]) -> bool:
+        """Return whether each of these cells is only a time, the text of an error, or a version number."""
+        regular_paths = {path for each in self._regular_like(row) for path in each.cells}
+        success_changes_more = len(regular_paths) > len(row.cells)  # Otherwise, a time may be the work itself.
         for path in paths:
             old, new = row.cells.get(path, (None, None))
-            is_text = isinstance(new, str) and not old and path not in usual
-            is_time = isinstance(new, Moment) and (path not in usual or len(usual) > len(row.cells))
-            if not (is_text or is_time or self._may_count(row, path)):
+            is_error_text = isinstance(new, str) and not old and path not in regular_paths
+            is_timestamp = isinstance(new, Moment) and (path not in regular_paths or success_changes_more)
+            if not (is_error_text or is_timestamp or self._may_be_version(row, path)):
                 return False
         return True
 
-    def _may_count(self, row: Change, path: str) -> bool:
-        """Return whether a number has risen that usually rises by one with each change to the rest of its row."""
-        usual = [each for each in self._usual[kind_of(row)] if len(list(values_in(each))) > 1]
-        counts_writes = any(each.step_at(path) == 1 + len(each.passed.get(path, ())) for each in usual)
-        return row.step_at(path) > 0 and counts_writes
+    def _may_be_version(self, row: Change, path: str) -> bool:
+        """Return whether a number has risen that a success raises by one with each write to the rest of its row."""
+        for regular in self._regular_like(row):
+            has_other_values = len(list(values_in(regular))) > 1
+            write_count = 1 + len(regular.passed.get(path, ()))
+            if has_other_values and regular.step_at(path) == write_count:
+                return row.step_at(path) > 0
+        return False
 
     # Compensation by new rows and calls.
 
-    def _is_unusual(self, row: Change) -> bool:
-        is_odd = not self._usual[kind_of(row)] or self._reversed_amounts(row)
-        return bool(self._states.other_words(row) or (row.verb == "new" and is_odd))
-
-    def _numbers(self, row: Change) -> list[str]:
-        """Return the paths of the numbers that are no IDs."""
-        return [path for path in row.cells if row.step_at(path) and self._states.done[row.table, path]]
-
-    def _has_amount(self, row: Change) -> bool:
-        """A log may number its steps."""
-        return any(abs(row.step_at(path)) > len(self._usual[kind_of(row)]) for path in self._numbers(row))
+    def _is_irregular(self, row: Change) -> bool:
+        """Return whether no success writes such a row, because of its status, its table or the sign of its amount."""
+        if self._statuses.aborted_paths(row) or self._reversed_amounts(row):
+            return True
+        return row.verb == "new" and not self._regular_like(row)
 
     def _reversed_amounts(self, row: Change) -> list[str]:
-        """Return the paths at which a new row has a usual amount with the other sign, and is no usual row."""
-        done, has_word = self._states.done, self._states.other_words(row)
-        paths = [path for path in self._numbers(row) if -row.step_at(path) in done[row.table, path]]
-        paths = [path for path in paths if has_word or row.step_at(path) not in done[row.table, path]]
-        return paths if row.verb == "new" else []
+        """Return the paths at which a new row has a regular amount with the other sign, such as -30 for 30."""
+        if row.verb != "new":
+            return []
+        paths = []
+        for path in self._number_paths(row):
+            amount, regular_amounts = row.step_at(path), self._statuses.done_values[row.table, path]
+            # A transfer has both signs anyway, so that only a text such as "refund" can mark its reversal.
+            is_regular = amount in regular_amounts and not self._statuses.aborted_paths(row)
+            if -amount in regular_amounts and not is_regular:
+                paths.append(path)
+        return paths
 
-    def _grade_of_ledger(self, row: Change) -> Grade | None:
-        """Return None unless the amounts in the row's table have signs."""
-        entries = self._others[kind_of(row)]
-        undoing = [each for each in entries if each in self.unusual]
-        paths = {path for each in undoing for path in self._reversed_amounts(each)}
-        paths |= {path for path in self._numbers(row) if cancel_out(numbers_at(path, self._usual[kind_of(row)]))}
-        if not paths or row.store != "table":
-            return None
-        if not all(cancel_out(numbers_at(path, entries)) for path in paths):
-            return Grade.WRONG
-        # Both halves of a transfer cancel out too.
-        if len(entries) == 2 * len(undoing):
-            return Grade.RIGHT
-        return Grade.DOUBT if undoing or self.records else Grade.WRONG
+    def _ledger_amounts(self, row: Change) -> set[str]:
+        """Return the paths at which the table of a row has amounts with both signs, which make it a ledger."""
+        if row.store != "table":
+            return set()
+        reversed_here = {path for each in self._irregular_like(row) for path in self._reversed_amounts(each)}
+        double_entry = {path for path in self._number_paths(row) if _cancel_out(path, self._regular_like(row))}
+        return reversed_here | double_entry
 
     def _is_surplus_refund(self, row: Change) -> bool:
-        """A refund in double entry cancels out by itself. So count those that the scenario's own abort writes too."""
-        states, entries = self._states, self._others[kind_of(row)]
-        refunds = [
-            each
-            for each in filter(self._reversed_amounts, entries)
-            if any(states.has_reference_runs(each, path) for path in states.other_words(each))
-        ]
-        return row in refunds and 2 * len(refunds) > len(entries)
+        """Return whether this is a refund in a ledger that has more refunds than charges.
 
-    def _has_counterpart(self, row: Change) -> bool:
-        """Return whether an unusual row or call may undo this one: in the same place, or in a table of its own."""
-        amounts = {abs(row.step_at(path)) for path in self._numbers(row)}
-        for other in self.unusual:
-            is_apart = other.store == row.store == "table" and not self._usual[kind_of(other)]
-            is_related = self.records or any(abs(other.step_at(path)) in amounts for path in other.cells)
-            if other.table == row.table or (is_apart and is_related):
+        The sum cannot show that, because a refund in double-entry bookkeeping cancels out by itself.
+        """
+        if not self._is_known_refund(row):
+            return False
+        entries = self._work_like(row)
+        refund_count = sum(self._is_known_refund(entry) for entry in entries)
+        return 2 * refund_count > len(entries)
+
+    def _is_known_refund(self, row: Change) -> bool:
+        if not self._reversed_amounts(row):
+            return False
+        return any(self._statuses.matches_planned_abort(row, path) for path in self._statuses.aborted_paths(row))
+
+    def _may_be_compensated(self, row: Change) -> bool:
+        """Return whether an irregular row or call may undo this one: in the same table, or in one like `refunds`."""
+        amounts = self._amounts(row)
+        for other in self._irregular:
+            if other.table == row.table:
+                return True
+            is_in_table_for_aborts = other.store == row.store == "table" and not self._regular_like(other)
+            has_same_amount = any(abs(other.step_at(path)) in amounts for path in other.cells)
+            if is_in_table_for_aborts and (self.abort_records or has_same_amount):
                 return True
         return False
-
-    def _is_log(self, row: Change) -> bool:
-        return len({each.stage for each in self._usual[kind_of(row)]}) > 1 and not self._has_amount(row)
 
     def _is_barrier(self, row: Change) -> bool:
-        """A participant notes each phase in the commit that does its work. So that work shows what is undone."""
-        rows = self._others[kind_of(row)]
-        has_cancel = any(each in self.unusual for each in rows)
-        return has_cancel and not any(map(self._has_amount, rows)) and self._has_amount_back(row)
+        """Return whether this is a participant's note of a phase, such as "try" or "cancel", whose work is undone.
 
-    def _undone_companions(self, row: Change) -> list[Change]:
-        """Return the usual changes that are committed with such a row, and of which nothing is left but a record."""
-        stages = {each.stage for each in self._usual[kind_of(row)]} - {0}
-        together = [each for each in self._states.rows if each.stage in stages and each.table != row.table]
-        return [each for each in together if self._is_undone(self._others[kind_of(each)])]
+        TCC calls such a table a barrier. Each note is committed with its work, so that work shows what was undone.
+        """
+        has_cancel = bool(self._irregular_like(row))
+        has_amounts = any(self._has_amount(each) for each in self._work_like(row))
+        return has_cancel and not has_amounts and self._has_amount_back(row)
 
-    def _is_undone(self, rows: list[Change]) -> bool:
-        return all(
-            self.are_notes(row, row.cells) if row.verb == "changed" else self._has_counterpart(row) for row in rows
-        )
-
-    def _may_belong_to_record(self, row: Change) -> bool:
-        """A mail cannot be taken back. A row with an unusual number may keep the status of the answer."""
-        if not (self.possible_records or self.is_evident) or self._is_undone_in_reference_runs(row):
-            return False
-        has_other_number = any(
-            row.step_at(path) not in self._states.done[row.table, path] for path in self._numbers(row)
-        )
-        is_note = row.store in ("mail", "effect") or row.expires or has_other_number or self._is_log(row)
-        return is_note or self._is_outside_steps(row) or bool(self._undone_companions(row))
-
-    def _is_undone_in_reference_runs(self, row: Change) -> bool:
-        """Return whether an abort without any fault takes the one such row back, by its state or by its amount."""
-        for request in self._states.aborting if len(self._usual[kind_of(row)]) == 1 else ():
-            rows = by_kind(self._states.rows_of(request))[kind_of(row)]
-            is_reversed = any(cancel_out(numbers_at(path, rows)) for path in self._numbers(row))
-            if is_reversed or any(
-                set(self._states.other_words(each)) & set(self._states.finished(row)) for each in rows
-            ):
+    def _has_amount_back(self, row: Change) -> bool:
+        """Return whether the commit of such a row also moves an amount, which is now as before."""
+        for regular in self._undone_in_same_commit(row):
+            if moves_amount(regular) or any(self._reversed_amounts(each) for each in self._work_like(regular)):
                 return True
         return False
 
+    def _undone_in_same_commit(self, row: Change) -> list[Change]:
+        """Return the changes that a success commits together with such a row, and that the trial has undone."""
+        stages = {each.stage for each in self._regular_like(row)} - {0}
+        undone = []
+        for regular in self._statuses.done_rows:
+            is_in_same_commit = regular.stage in stages and regular.table != row.table
+            if is_in_same_commit and all(self._is_undone(each) for each in self._work_like(regular)):
+                undone.append(regular)
+        return undone
+
+    def _is_undone(self, row: Change) -> bool:
+        if row.verb == "changed":
+            return self.is_bookkeeping(row, row.cells)
+        return self._may_be_compensated(row)
+
+    # Regular rows that an abort may keep.
+
+    def _may_be_side_effect(self, row: Change) -> bool:
+        """Return whether this leftover may be a harmless side effect, such as a mail that was already sent."""
+        has_aborted = self.possible_records or self.is_abort_evident
+        if not has_aborted or self._is_undone_by_planned_abort(row):
+            return False
+        cannot_be_undone = row.store in ("mail", "effect")
+        if cannot_be_undone or row.expires:
+            return True
+        if self._has_irregular_number(row) or self._is_log(row):
+            return True
+        return self._is_outside_steps(row) or bool(self._undone_in_same_commit(row))
+
+    def _is_undone_by_planned_abort(self, row: Change) -> bool:
+        """Return whether a planned abort takes the one such row back, by its amount or by its status."""
+        if len(self._regular_like(row)) != 1:
+            return False
+        statuses = self._statuses
+        for request in statuses.planned_aborts:
+            rows = by_kind(statuses.rows_of(request))[kind_of(row)]
+            is_reversed = any(_cancel_out(path, rows) for path in self._number_paths(row))
+            aborted_paths = {path for each in rows for path in statuses.aborted_paths(each)}
+            if is_reversed or aborted_paths.intersection(statuses.done_paths(row)):
+                return True
+        return False
+
+    def _has_irregular_number(self, row: Change) -> bool:
+        """Return whether a row has a number that no success writes. It may be the HTTP status of the answer."""
+        done_values = self._statuses.done_values
+        return any(row.step_at(path) not in done_values[row.table, path] for path in self._number_paths(row))
+
+    def _is_log(self, row: Change) -> bool:
+        """Return whether a success adds such rows in several commits, and this one has no amount."""
+        stages = {each.stage for each in self._regular_like(row)}
+        return len(stages) > 1 and not self._has_amount(row)
+
     def _is_outside_steps(self, row: Change) -> bool:
-        """An idempotency key is written before the first state, and the row of an inbox with the last."""
-        with_states = [each for each in self._states.rows if self._states.finished(each) and each.passed]
-        first = min((each.stage for each in with_states), default=0)
-        last = {each.last_stage for record in self.records for each in self._usual[kind_of(record)] if each.passed}
-        return any(each.stage and (each.stage < first or each.stage in last) for each in self._usual[kind_of(row)])
+        """Return whether a success writes such a row before its first status, or together with its last.
 
-    # Naming.
+        An idempotency key is an example of the former, and the row of an inbox of the latter.
+        """
+        with_status = [each for each in self._statuses.done_rows if each.passed and self._statuses.done_paths(each)]
+        first_stage = min((each.stage for each in with_status), default=0)
+        last_stages: set[int] = set()
+        for record in self.abort_records:
+            last_stages.update(each.last_stage for each in self._regular_like(record) if each.passed)
+        stages = {each.stage for each in self._regular_like(row)} - {0}
+        return any(stage < first_stage or stage in last_stages for stage in stages)
 
-    def name(self, rows: Iterable[Change], *, with_amounts: bool = True) -> str:
-        """Return a text that is the same for the same ending in each run, and another for any other."""
-        counts = Counter(self._name_of_row(row, with_amounts=with_amounts) for row in rows)
-        return ", ".join(name if count == 1 else f"{count} x {name}" for name, count in sorted(counts.items()))
+    # What the rules share.
 
-    def _name_of_row(self, row: Change, *, with_amounts: bool) -> str:
-        marks = self._states.other_words(row) + self._states.other_signs(row)
-        parts = [path for path in marks if isinstance(row.cells[path][1], Moment)]
+    def _regular_like(self, row: Change) -> list[Change]:
+        """Return the changes of the same kind that a success makes."""
+        return self._regular_by_kind[kind_of(row)]
+
+    def _work_like(self, row: Change) -> list[Change]:
+        """Return the leftovers of the same kind, without possible abort records."""
+        return self._work_by_kind[kind_of(row)]
+
+    def _irregular_like(self, row: Change) -> list[Change]:
+        return [each for each in self._irregular if kind_of(each) == kind_of(row)]
+
+    def _number_paths(self, row: Change) -> list[str]:
+        """Return the paths of a row's numbers, without IDs, which differ between the reference runs."""
+        return [path for path in row.cells if row.step_at(path) and self._statuses.done_values[row.table, path]]
+
+    def _amounts(self, row: Change) -> set[float]:
+        return {abs(row.step_at(path)) for path in self._number_paths(row)}
+
+    def _has_amount(self, row: Change) -> bool:
+        """Return whether a row has a number that is too large to be just the number of a step in a log."""
+        return max(self._amounts(row), default=0) > len(self._regular_like(row))
+
+    # The description, which is part of a key of `[expect.accept]`.
+
+    def describe(self, rows: Iterable[Change], *, with_amounts: bool = True) -> str:
+        """Return a text such as "2 x items, orders (cancelled)", which is the same for this ending in every search."""
+        counts = Counter(self._describe_row(row, with_amounts=with_amounts) for row in rows)
+        return ", ".join(text if count == 1 else f"{count} x {text}" for text, count in sorted(counts.items()))
+
+    def _describe_row(self, row: Change, *, with_amounts: bool) -> str:
+        aborted_paths = self._statuses.aborted_paths(row) + self._statuses.maybe_aborted_paths(row)
+        parts = [path for path in aborted_paths if isinstance(new_value(row, path), Moment)]
         for path, value in sorted(values_in(row)):
+            means_aborted = path in aborted_paths
             if isinstance(value, str):
-                parts += self._name_of_word(row, path, value, is_other=path in marks)
-            elif path in marks or (with_amounts and self._is_amount(row, path)):
+                parts += self._describe_text(row, path, value, means_aborted=means_aborted)
+            elif means_aborted or (with_amounts and self._is_stable_amount(row, path)):
                 parts.append(f"{path} {value:.12g}")
             elif row.verb == "changed":
                 parts.append(path)
         return f"{row.table} ({', '.join(parts)})" if parts else row.table
 
-    def _name_of_word(self, row: Change, path: str, word: str, *, is_other: bool) -> list[str]:
-        """Leave out what never differs. A digest is another in each run."""
-        if DIGEST_MARK in word:
-            return [f"another {path}"] if is_other else []
-        may_differ = len(self._states.done[row.table, path]) > 1 or self._states.is_state(row, path)
-        return [word] if is_other or may_differ or path == CALL_LABEL else []
+    def _describe_text(self, row: Change, path: str, text: str, *, means_aborted: bool) -> list[str]:
+        """Return the text if it can tell two endings apart. A digest is never named, since each run has another."""
+        if DIGEST_MARK in text:
+            return [f"another {path}"] if means_aborted else []
+        may_differ = len(self._statuses.done_values[row.table, path]) > 1 or self._statuses.is_status_column(row, path)
+        return [text] if means_aborted or may_differ or path == CALL_LABEL else []
 
-    def _is_amount(self, row: Change, path: str) -> bool:
-        """Where no reference run has a number, it may be an ID. It is none if the reference runs have it elsewhere."""
-        if row.verb != "new" or numbers_at(path, self._usual[kind_of(row)]):
-            return row.verb == "new" and path in self._numbers(row)
-        amounts = {abs(each.step_at(other)) for each in self._states.rows for other in self._numbers(each)}
-        return abs(row.step_at(path)) in amounts - {1}
+    def _is_stable_amount(self, row: Change, path: str) -> bool:
+        """Return whether a number in a new row is an amount, and not an ID that would differ in the next search."""
+        if row.verb != "new":
+            return False
+        if _steps_at(path, self._regular_like(row)):
+            return path in self._number_paths(row)
+        # No success has a number here. So look for the same amount elsewhere, but not for 1, which is a common ID.
+        known_amounts = {amount for regular in self._statuses.done_rows for amount in self._amounts(regular)}
+        return abs(row.step_at(path)) in known_amounts - {1}
 
 
-def cancel_out(amounts: Sequence[float]) -> bool:
-    return bool(amounts) and not round(fsum(amounts), 6)
+def _steps_at(path: str, rows: Sequence[Change]) -> list[float]:
+    return [row.step_at(path) for row in rows if row.step_at(path)]
+
+
+def _cancel_out(path: str, rows: Sequence[Change]) -> bool:
+    """Return whether these rows have amounts at a path, and their sum is zero."""
+    amounts = _steps_at(path, rows)
+    return bool(amounts) and round(fsum(amounts), 6) == 0

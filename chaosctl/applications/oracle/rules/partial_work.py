@@ -1,30 +1,31 @@
-"""What an attempt that has failed leaves behind. The client's retry hides that in two ways.
+"""Has a failed attempt left a part of its work behind? The client's retry can hide that in two ways.
 
     the retry           the trial ends              the result
-    does it all again   between once and twice      a finding, although nothing is lost or doubled
-    does the rest       like once                   a remark: it is a bug only if real clients do not retry
+    does it all again   between once and twice      a finding, although nothing is lost or doubled (`endings_around`)
+    does the rest       like once                   a remark, since only a client that never retries would suffer
 
-The runner reads the changes before the retry, but does not wait there. So there is no remark if a program may be about
-to finish or undo the work.
+For the remark, the runner reads the changes before the retry. It does not wait for late work there, so there is no
+remark if a program may be about to finish or undo the work (`half_done_before_retry`).
 """
 
 from collections import Counter, defaultdict
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.rules.endings import Case, Ending, Fit
+from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import is_among
-from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
+from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kinds_of, tables_of
 from chaosctl.applications.reference.projections import Step
 
 
 class Between(NamedTuple):
     """How a trial compares with the endings in which the failed attempt has done none of its work, and all of it."""
 
-    none: Fit
-    whole: Fit
+    none: EndingDiff
+    whole: EndingDiff
 
 
 class HalfDone(NamedTuple):
@@ -34,109 +35,159 @@ class HalfDone(NamedTuple):
     lacking: list[str]
 
 
-def endings_around(case: Case) -> Between | None:
-    """Return None unless the trial has all work of the attempt that succeeded, and a part of one that failed."""
-    fits = {fit.ending: fit for fit in reversed(case.fits) if not fit.abort}
-    none, whole = map(fits.get, (Ending.ONE_FAILS, Ending.SERIAL) if case.trial.race else (Ending.USUAL, Ending.TWICE))
-    if not (none and whole and none.wrong.changes and whole.wrong.changes) or all(case.has_failed):
-        return None
-    kinds = set(map(kind_of, none.wrong.changes + whole.wrong.changes))
-    low, found, high = (by_kind(case.comparison.compared(rows)) for rows in (none.usual, case.found, whole.usual))
-    is_between = all(_is_between(low[kind], found[kind], high[kind], case.comparison) for kind in kinds)
-    return Between(none, whole) if is_between and not _was_first_atomic(case) else None
+def endings_around(analysis: TrialAnalysis) -> Between | None:
+    """Return the two endings between which a trial lies, if it has the work of one attempt and a part of another.
 
-
-def is_left_by_failure(rows: Mismatch, case: Case) -> bool:
-    """Return whether all that is too much may be the first steps of a failed attempt, such as its session.
-
-    A row with an amount, a call and a mail count as doubled all the same.
+    For example, two orders and one payment lie between "sent once" and "sent twice".
     """
-    tables = {row.table for row in rows.surplus}
-    if rows.missing or not any(case.has_failed) or not tables < {row.table for row in case.fits[0].usual}:
+    if analysis.trial.race:
+        none, whole = _diff_for(Ending.ONE_FAILS, analysis), _diff_for(Ending.SERIAL, analysis)
+    else:
+        none, whole = _diff_for(Ending.NO_FAULT, analysis), _diff_for(Ending.TWICE, analysis)
+    if none is None or whole is None or all(analysis.has_failed):
+        return None
+    if not (none.wrong.changes and whole.wrong.changes):
+        return None
+
+    comparison = analysis.comparison
+    low = by_kind(comparison.comparable(none.expected))
+    actual = by_kind(comparison.comparable(analysis.actual))
+    high = by_kind(comparison.comparable(whole.expected))
+    for kind in kinds_of(none.wrong.changes + whole.wrong.changes):
+        if not _is_between(low[kind], actual[kind], high[kind], comparison):
+            return None
+    if _was_first_attempt_atomic(analysis):
+        return None  # The retry is to blame.
+    return Between(none, whole)
+
+
+def is_left_by_failure(rows: Mismatch, analysis: TrialAnalysis) -> bool:
+    """Return whether all surplus rows may be the first steps of a failed attempt, such as its session.
+
+    A row with an amount, a call and a mail count as doubled work all the same.
+    """
+    closest = analysis.closest
+    if closest is None or rows.missing or not any(analysis.has_failed):
+        return False
+    tables = tables_of(rows.surplus)
+    is_part_of_work = tables < tables_of(closest.expected)
+    if not is_part_of_work:
         return False
     for row in rows.surplus:
-        if (row.store, row.verb) != ("table", "new") or _amount(Counter(case.comparison.seen(row).values())):
+        is_new_row = row.store == "table" and row.verb == "new"
+        if not is_new_row or _total_amount(analysis.comparison.project(row).values()):
             return False
-    if first := _before_retry(case):
-        return tables <= {row.table for row in first.found} < {row.table for row in case.found}
-    return case.fits[0].ending is Ending.ONE_FAILS
+    if first_attempt := _before_retry(analysis):
+        return tables <= tables_of(first_attempt.actual) < tables_of(analysis.actual)
+    return closest.ending is Ending.ONE_FAILS
 
 
-def half_done_before_retry(case: Case) -> HalfDone | None:
+def half_done_before_retry(analysis: TrialAnalysis) -> HalfDone | None:
     """Return what would probably have stayed half done, if the client had not sent its request again."""
-    first = _before_retry(case)
-    if not (first and first.fits and all(first.has_failed)) or _is_undone(first) or _is_undone(case):
+    first_attempt = _before_retry(analysis)
+    if first_attempt is None or not all(first_attempt.has_failed):
         return None
-    fits = {fit.ending: fit for fit in first.fits}
-    once, left = fits[Ending.USUAL], fits[Ending.NOTHING].rows.surplus
-    changed = {row.table for row in left} & {row.table for row in once.usual}
-    if not (changed and once.rows.missing) or _is_polled(first, once) or _is_handed_on(first):
+    whole, none = _diff_for(Ending.NO_FAULT, first_attempt), _diff_for(Ending.NOTHING, first_attempt)
+    if whole is None or none is None:
         return None
-    return HalfDone(case.in_order(changed), case.in_order(row.table for row in once.rows.missing))
+    if _is_undone(first_attempt) or _is_undone(analysis):
+        return None
+    changed = tables_of(none.mismatch.surplus) & tables_of(whole.expected)
+    lacking = tables_of(whole.mismatch.missing)
+    if not (changed and lacking):
+        return None
+    if _may_poller_finish(first_attempt, whole) or _may_worker_finish(first_attempt):
+        return None
+    return HalfDone(analysis.in_write_order(changed), analysis.in_write_order(lacking))
 
 
-def _was_first_atomic(case: Case) -> bool:
-    """Return whether that is known, so that the retry is to blame. A worker may have gone on after the reading."""
-    first = None if case.request.is_async else _before_retry(case)
-    return first is not None and any(not fit.rows.changes for fit in first.fits)
+def _diff_for(ending: Ending, analysis: TrialAnalysis) -> EndingDiff | None:
+    return next((diff for diff in analysis.diffs if diff.ending is ending and not diff.abort), None)
 
 
-def _is_undone(case: Case) -> bool:
-    return any(fit.abort or (fit.ending is Ending.NOTHING and not fit.rows.changes) for fit in case.fits[:1])
-
-
-def _before_retry(case: Case) -> Case | None:
-    trial = case.trial
+def _before_retry(analysis: TrialAnalysis) -> TrialAnalysis | None:
+    """Return the trial as if it had ended with its first answer, or None if the changes were not read then."""
+    trial = analysis.trial
     if trial.first_attempt.changes is None or trial.race:
         return None
     observation = replace(trial.observation, answers=trial.answers[:1], changes=trial.first_attempt.changes)
-    return Case(replace(trial, observation=observation), case.reference)
+    return TrialAnalysis(replace(trial, observation=observation), analysis.reference)
 
 
-def _is_polled(first: Case, once: Fit) -> bool:
-    """Return whether a program polls a row that may show it the work. An old row that looks finished does not."""
-    rows = [row for row in first.trial.changes if row.verb == "new" or first.request.is_async] + once.rows.surplus
-    return any(is_among(row.table, first.reference.warm_up.polled) for row in rows if not row.is_foreign)
+def _was_first_attempt_atomic(analysis: TrialAnalysis) -> bool:
+    """Return whether the first attempt is known to have done all of its work or none."""
+    if analysis.request.is_async:
+        return False  # A worker may have gone on after the reading.
+    first_attempt = _before_retry(analysis)
+    return first_attempt is not None and any(diff.is_match for diff in first_attempt.diffs)
 
 
-def _is_handed_on(first: Case) -> bool:
+def _is_undone(analysis: TrialAnalysis) -> bool:
+    closest = analysis.closest
+    if closest is None:
+        return False
+    is_rolled_back = closest.ending is Ending.NOTHING and closest.is_match
+    return is_rolled_back or closest.abort is not None
+
+
+def _may_poller_finish(first_attempt: TrialAnalysis, whole: EndingDiff) -> bool:
+    """Return whether a program polls a row that may show it the open work. An old row that looks finished does not."""
+    rows = [row for row in first_attempt.trial.changes if row.verb == "new" or first_attempt.request.is_async]
+    rows += whole.mismatch.surplus
+    return any(is_among(row.table, first_attempt.warm_up.polled) for row in rows if not row.is_foreign)
+
+
+def _may_worker_finish(first_attempt: TrialAnalysis) -> bool:
     """Return whether a worker may do the rest, because the fault came after the last commit of the API."""
-    if not first.request.is_async:
+    if not first_attempt.request.is_async:
         return False
-    when = first.trial.fault.get("when", {})
+    when = first_attempt.trial.fault.get("when", {})
     hit = when.get("from"), when.get("to"), when.get("message"), when.get("nth", 1)
-    is_commit_left = False
-    for each in reversed(first.request.messages):
-        is_commit_left |= each.commits and not each.is_answer and first.reference.warm_up.role_of(each.source) == "api"
-        if (each.source, each.dest, each.label, each.nth) == hit:
-            return not is_commit_left
+    has_later_commit = False
+    for message in reversed(first_attempt.request.messages):
+        is_call_of_api = not message.is_answer and first_attempt.warm_up.role_of(message.source) == "api"
+        if is_call_of_api and message.commits:
+            has_later_commit = True
+        if (message.source, message.dest, message.label, message.nth) == hit:
+            return not has_later_commit
     return True
 
 
-def _is_between(low: list[Change], found: list[Change], high: list[Change], comparison: Comparison) -> bool:
-    """For rows of one kind: their number and their amounts lie between, and no value of both ends is missing."""
-    if not len(low) <= len(found) <= len(high):
+def _is_between(low: list[Change], actual: list[Change], high: list[Change], comparison: Comparison) -> bool:
+    """Return whether rows of one kind lie between two endings, by their number and by the values at each path."""
+    if not len(low) <= len(actual) <= len(high):
         return False
-    sides = [_values_by_path(rows, comparison) for rows in (low, found, high)]
-    for path in sides[0].keys() | sides[2].keys():
-        fewest, ours, most = (side[path] for side in sides)
-        if sorted(map(_amount, (fewest, ours, most)))[1] != _amount(ours):
-            return False
-        # The retry may have the second attempt's value in place of the first's, as for the number of an invoice.
-        replacements = sum(count for value, count in ours.items() if most[value] and not fewest[value])
-        if ((fewest & most) - ours).total() > replacements:
-            return False
-    return True
+    low_values = _values_by_path(low, comparison)
+    actual_values = _values_by_path(actual, comparison)
+    high_values = _values_by_path(high, comparison)
+    paths = low_values.keys() | high_values.keys()
+    return all(_are_values_between(low_values[path], actual_values[path], high_values[path]) for path in paths)
+
+
+def _are_values_between(low: Counter[object], actual: Counter[object], high: Counter[object]) -> bool:
+    """Return whether the total amount lies between those of two endings, and no value that both have is missing."""
+    bounds = _total_amount(low.elements()), _total_amount(high.elements())
+    if not min(bounds) <= _total_amount(actual.elements()) <= max(bounds):
+        return False
+    missing = (low & high) - actual
+    # The retry may have the second attempt's value in place of the first's, as for the number of an invoice.
+    replacements = sum(actual[value] for value in high.keys() - low.keys())
+    return missing.total() <= replacements
 
 
 def _values_by_path(rows: list[Change], comparison: Comparison) -> defaultdict[str, Counter[object]]:
     values: defaultdict[str, Counter[object]] = defaultdict(Counter)
     for row in rows:
-        for path, value in comparison.seen(row).items():
+        for path, value in comparison.project(row).items():
             values[path][value] += 1
     return values
 
 
-def _amount(values: Counter[object]) -> float:
-    numbers = (value.size if isinstance(value, Step) else value for value in values.elements())
-    return round(sum(abs(number) for number in numbers if isinstance(number, float)), 6)
+def _total_amount(projected_values: Iterable[object]) -> float:
+    """Return the sum of all numbers and steps, without their signs."""
+    total = 0.0
+    for value in projected_values:
+        number = value.size if isinstance(value, Step) else value
+        if isinstance(number, float):
+            total += abs(number)
+    return round(total, 6)

@@ -1,201 +1,271 @@
-"""What the values in a column say about a transaction. No rule knows a word.
+"""What does the status of a row say about its transaction: is it done, unfinished or aborted?
 
-    a value                                             means         such as
-    with which all reference runs end                          done          "confirmed"
-    that a reference run or a trial writes and then replaces   unfinished    "trying", "cancelling"
-    any other, in a column that has one for done        given up      "cancelled"
+Status values are inferred from the reference runs, and never hard-coded:
 
-Any constant looks like a word for done, a currency too. So a column is a *state* only if a value in it was seen to be
-replaced. A test may send one route twice, once to be turned down. The other reference run then shows what is done.
+    a value                                                     means         such as
+    with which all reference runs end                           done          "confirmed"
+    that a reference run or a trial writes and then replaces    unfinished    "trying", "cancelling"
+    any other, in a column that has a value for done            aborted       "cancelled"
+
+Any constant looks like a value for done, even a currency. So a column counts as a *status column* only if a value in it
+was seen to be replaced. To see that, the runner reads the data after each commit of one reference run. Those readings
+are its *stages*, and `Change.passed` has the values in between.
+
+A scenario may send one route twice: once to succeed, and once to be turned down, as with a card that is declined. The
+second is a *planned abort*, and shows what a correct abort leaves behind.
 """
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 
 from chaosctl.applications.records.trials import Cell, Change, Moment, ReferenceRun, Trial, route_of
 from chaosctl.applications.reference.behavior import ReferenceBehavior
-from chaosctl.applications.reference.rows import ENTRIES, ROW_REFERENCE
+from chaosctl.applications.reference.comparison import new_value, tables_of
+from chaosctl.applications.reference.rows import ENTRIES, ROW_REFERENCE, is_collection
 
 Column = tuple[str, str]
+"""A table and a path."""
+
 _Values = defaultdict[Column, set[Cell]]
 
 
-class States:
-    """Those of one request, by all that a run has recorded and by the trial that is judged."""
+class Statuses:
+    """The status values of one request, as inferred from all that is recorded and from the trial that is judged."""
 
     def __init__(self, reference: ReferenceBehavior, request: str, trial: Trial) -> None:
         self._reference = reference
         self._trial = trial
-        self._route = [each.name for each in reference.warm_up.requests if route_of(each.name) == route_of(request)]
-        self._route = list(filter(self._staged, self._route))
-        self.is_known = request in self._route
-        """Whether a reference run was read at each commit. Otherwise an unfinished word would pass for an abort."""
-        self._ends = {name: self._steady_values(name) for name in (request, *self._route)}
-        self._passed = _passed_values(row for name in self._route for row in self.rows_of(name))
-        self._trials = [
-            each for each in (*reference.trials, trial) if not each.race and each.requests[0] in self._route
-        ]
+        same_route = [each.name for each in reference.warm_up.requests if route_of(each.name) == route_of(request)]
+        staged = [name for name in same_route if self._staged_run(name)]
+        self.are_known = request in staged
+        """Whether the request has a run with stages. Without one, an unfinished status would pass for an abort."""
+        self._final_values = {name: self._constant_final_values(name) for name in (request, *staged)}
+        self._replaced_in_runs = _replaced_values(row for name in staged for row in self.rows_of(name))
+        self._trials = [each for each in (*reference.trials, trial) if not each.race and each.requests[0] in staged]
 
-        fullest = max(self._route, key=self._fullness, default=request)
-        self.aborting = [name for name in self._route if self._gives_up(name, fullest)]
+        most_successful = max(staged, key=self._success_rank, default=request)
+        self.planned_aborts = [name for name in staged if self._is_planned_abort(name, most_successful)]
         """The requests of this route that are undone without any fault."""
-        model = fullest if request in self.aborting else request
-        self.rows = self.rows_of(model)
+        successful = most_successful if request in self.planned_aborts else request
+        self.done_rows = self.rows_of(successful)
         """The changes of a transaction that is done."""
-        self.done = self._ends[model].copy()
-        self.done |= self._own_arguments(request)
+        self.done_values = self._final_values[successful].copy()
+        """The texts and numbers that such a transaction always leaves in each column."""
+        self.done_values |= self._own_arguments(request)
 
-    def of(self, request: str) -> "States":
-        return States(self._reference, request, self._trial)
+    def for_request(self, request: str) -> "Statuses":
+        return Statuses(self._reference, request, self._trial)
 
-    # Learning.
+    # What a row says.
 
-    def rows_of(self, request: str) -> list[Change]:
-        reference_run = self._staged(request)
-        return self._reference.scope([request]).own(reference_run.changes) if reference_run else []
+    def done_paths(self, row: Change) -> list[str]:
+        """Return the status columns in which a row has the text for done."""
+        paths = [path for path, text in _texts_in(row) if text in self.done_values[row.table, path]]
+        return [path for path in paths if self.is_status_column(row, path)]
 
-    def _staged(self, request: str) -> ReferenceRun | None:
-        return next((each for each in self._reference.runs_of([request]) if each.has_stages), None)
+    def unfinished_paths(self, row: Change) -> list[str]:
+        """Return the paths at which a row has a value that should have been replaced, such as "trying"."""
+        paths = []
+        for path, value in values_in(row):
+            column = row.table, path
+            is_amount = row.verb != "new" and row.step_at(path)  # A balance passes through any value.
+            if value in self._unfinished_values[column] and self.done_values[column] and not is_amount:
+                paths.append(path)
+        return paths
 
-    def _steady_values(self, request: str) -> _Values:
-        scope = self._reference.scope([request])
-        reference_runs = [_final_values(scope.own(each.changes)) for each in self._reference.runs_of([request])]
-        steady: _Values = defaultdict(set)
-        for column, values in reference_runs[0].items() if reference_runs else ():
-            if all(each.get(column) == values for each in reference_runs):
-                steady[column] = values
-        return steady
+    def aborted_paths(self, row: Change) -> list[str]:
+        """Return the paths at which a row has a text that means neither done nor unfinished, such as "cancelled"."""
+        paths = [path for path, text in _texts_in(row) if self._means_aborted((row.table, path), text)]
+        return [path for path in paths if _has_text(self.done_values[row.table, path])]
 
-    def _own_arguments(self, request: str) -> dict[Column, set[Cell]]:
-        """Return what a request has in place of the values for done, only because it asks for something else."""
-        ours = {column: values for column, values in self._ends[request].items() if values and self.done[column]}
-        other = {column: values for column, values in ours.items() if values.isdisjoint(self.done[column])}
-        words = [column for column, values in other.items() if any(map(is_word, values))]
-        # The only other word in a row is its state, as in the row that a compensation leaves to refuse its step.
-        alone = [column for column in words if [each[0] for each in words].count(column[0]) == 1]
-        alone = [column for column in alone if self._is_single_row(request, column[0])]
-        return {column: values for column, values in other.items() if column not in (*self._passed, *alone)}
-
-    def _is_single_row(self, request: str, table: str) -> bool:
-        """A second row, or one in a table that only an abort writes, may be what undoes the first."""
-        others = {row.table for row in self.rows} - {table}
-        return [row.table for row in self.rows_of(request) if row.store == "table" and row.table not in others] == [
-            table
-        ]
-
-    def is_refused(self, request: str) -> bool:
-        return self._reference.runs_of([request])[0].answers[0].is_refusal
-
-    def _fullness(self, request: str) -> tuple[bool, int]:
-        """An abort may add more rows than a success, but it leaves fewer of the old ones changed."""
-        return not self.is_refused(request), sum(row.verb != "new" for row in self.rows_of(request))
-
-    def _gives_up(self, request: str, fullest: str) -> bool:
-        if self.is_refused(request):
-            return not self.is_refused(fullest)
-        if any(row.verb == "changed" and any(map(row.step_at, row.cells)) for row in self.rows_of(request)):
-            return False  # It is another way to succeed.
-        ours, theirs = self._ends[request], self._ends[fullest]
-        states = [column for column, values in self._passed.items() if any(map(is_word, values))]
-        return any(theirs[column] and ours[column] - theirs[column] for column in states)
-
-    @cached_property
-    def _replaced(self) -> _Values:
-        return _passed_values(row for trial in self._trials for row in trial.changes if not row.is_foreign)
-
-    @cached_property
-    def _unfinished(self) -> _Values:
-        values: _Values = defaultdict(set, {column: set(each) for column, each in self._passed.items()})
-        for trial in self._trials:
-            # A retry may take a row up again that had ended as "failed". Only a new row is that of one attempt.
-            rows = [row for row in trial.changes if len(trial.answers) == 1 or self._is_one_abort(row)]
-            for column, passed in _passed_values(row for row in rows if not row.is_foreign).items():
-                values[column] |= passed
-        for column in values:
-            values[column] -= {None}.union(*(ends[column] for ends in self._ends.values()))
-        return values
-
-    def _is_one_abort(self, row: Change) -> bool:
-        ends = [(self.done[row.table, path], value) for path, value in values_in(row) if path in row.passed]
-        is_begun_again = any(value in self._passed.get((row.table, path), ()) for path, value in values_in(row))
-        return row.verb == "new" and not is_begun_again and not any(value in done for done, value in ends)
-
-    # Asking.
-
-    def is_state(self, row: Change, path: str) -> bool:
-        column = row.table, path
-        is_replaced = any(values.get(column, set()) - {None} for values in (self._passed, self._replaced))
-        return bool(self.done[column]) and (is_replaced or any(row.passed.get(path, ())))
-
-    def has_reference_runs(self, row: Change, path: str) -> bool:
-        """Return whether an abort without any fault ends with this value too."""
-        return any(row.cells[path][1] in self._ends[name][row.table, path] for name in self.aborting)
-
-    def has_runs_alone(self, row: Change, path: str) -> bool:
-        """Return whether that abort needs no other row to undo this one."""
-        return self.has_reference_runs(row, path) and all(
-            self._is_single_row(name, row.table) for name in self.aborting
-        )
-
-    def unfinished(self, row: Change) -> list[str]:
-        """Return the paths at which a row is on its way. A number in an old row is an amount."""
-        paths = [path for path, value in values_in(row) if value in self._unfinished[row.table, path]]
-        return [path for path in paths if self.done[row.table, path] and not (row.verb != "new" and row.step_at(path))]
-
-    def finished(self, row: Change) -> list[str]:
-        """Return the paths at which a row has the word for done in a state."""
-        paths = [path for path, value in values_in(row) if is_word(value) and value in self.done[row.table, path]]
-        return [path for path in paths if self.is_state(row, path)]
-
-    def other_words(self, row: Change) -> list[str]:
-        """Return the paths at which a row has a word that means neither done nor unfinished."""
-        paths = [path for path, value in values_in(row) if is_word(value) and self._is_other(row.table, path, value)]
-        return [path for path in paths if any(map(is_word, self.done[row.table, path]))]
-
-    def other_signs(self, row: Change) -> list[str]:
-        """Return the paths at which a number may be such a word, or a time that was filled in later."""
-        late = [path for path in row.cells if None in self._passed.get((row.table, path), ())]
-        if self.finished(row) or any(isinstance(row.cells[path][1], Moment) for path in late):
+    def maybe_aborted_paths(self, row: Change) -> list[str]:
+        """Return the paths with a weaker sign of an abort: a time such as `cancelled_at`, or a numeric status."""
+        times = [path for path in row.cells if isinstance(new_value(row, path), Moment)]
+        # A time that the reference run fills in later, such as `paid_at`, means done.
+        has_time_for_done = any(None in self._replaced_in_runs.get((row.table, path), ()) for path in times)
+        if has_time_for_done or self.done_paths(row):
             return []
-        times = [path for path, (_old, new) in row.cells.items() if path in row.passed and isinstance(new, Moment)]
-        return times + [path for path, value in values_in(row) if self._is_other_number(row, path, value)]
+        filled_in_later = [path for path in times if path in row.passed]
+        numbers = [path for path, value in values_in(row) if self._is_number_for_aborted(row, path, value)]
+        return filled_in_later + numbers
 
-    def _is_other_number(self, row: Change, path: str, value: Cell) -> bool:
-        # A trial replaces any balance. So in an old row, a reference run must have moved the number in steps.
-        is_state = self.is_state(row, path) if row.verb == "new" else (row.table, path) in self._passed
-        return isinstance(value, float) and is_state and self._is_other(row.table, path, value)
+    def is_status_column(self, row: Change, path: str) -> bool:
+        """Return whether a column has a value for done, and some value in it was seen to be replaced."""
+        column = row.table, path
+        if not self.done_values[column]:
+            return False
+        replaced = self._replaced_in_runs.get(column, set()) | self._replaced_in_trials.get(column, set())
+        return bool(replaced - {None}) or any(row.passed.get(path, ()))
+
+    def matches_planned_abort(self, row: Change, path: str) -> bool:
+        """Return whether a planned abort ends with the same value at this path."""
+        return any(new_value(row, path) in self._final_values[name][row.table, path] for name in self.planned_aborts)
+
+    def is_aborted_in_place(self, table: str) -> bool:
+        """Return whether each planned abort leaves one row in this table, and needs no further row to undo it."""
+        return all(self._leaves_single_row(name, table) for name in self.planned_aborts)
 
     def was_done(self, row: Change, path: str) -> bool:
-        return not self.done[row.table, path].isdisjoint(row.passed.get(path, ()))
+        """Return whether a cell had the value for done before it got its last one."""
+        return not self.done_values[row.table, path].isdisjoint(row.passed.get(path, ()))
 
-    def had_given_up(self, row: Change) -> bool:
-        """Return whether a row has recorded an abort, before a retry took it up again."""
-        words = [(path, value) for path, values in row.passed.items() for value in values if is_word(value)]
-        return any(self._is_other(row.table, path, value) for path, value in words)
+    def was_aborted(self, row: Change) -> bool:
+        """Return whether a row had recorded an abort, before a retry took it up again."""
+        for path, values in row.passed.items():
+            if any(is_text(value) and self._means_aborted((row.table, path), value) for value in values):
+                return True
+        return False
 
-    def _is_other(self, table: str, path: str, value: Cell) -> bool:
-        done = self.done[table, path]
-        return bool(done) and value not in done and value not in self._unfinished[table, path]
+    def _means_aborted(self, column: Column, value: Cell) -> bool:
+        done = self.done_values[column]
+        return bool(done) and value not in done and value not in self._unfinished_values[column]
+
+    def _is_number_for_aborted(self, row: Change, path: str, value: Cell) -> bool:
+        column = row.table, path
+        if not (isinstance(value, float) and self._means_aborted(column, value)):
+            return False
+        if row.verb == "new":
+            return self.is_status_column(row, path)
+        # Trials replace any balance. So in an old row, a reference run must have moved the number in steps.
+        return column in self._replaced_in_runs
+
+    # Inferring the values for done.
+
+    def rows_of(self, request: str) -> list[Change]:
+        """Return the changes of a request without a fault, with their stages."""
+        run = self._staged_run(request)
+        return self._reference.scope([request]).own(run.changes) if run else []
+
+    def is_refused(self, request: str) -> bool:
+        """Return whether a request is refused even without a fault."""
+        first_run = self._reference.runs_of([request])[0]
+        return first_run.answers[0].is_refusal
+
+    def _staged_run(self, request: str) -> ReferenceRun | None:
+        return next((run for run in self._reference.runs_of([request]) if run.has_stages), None)
+
+    def _constant_final_values(self, request: str) -> _Values:
+        """Return the values of the columns that end the same in all reference runs of a request."""
+        scope = self._reference.scope([request])
+        values_by_run = [_values_by_column(scope.own(run.changes)) for run in self._reference.runs_of([request])]
+        constant: _Values = defaultdict(set)
+        if not values_by_run:
+            return constant
+        first, *others = values_by_run
+        for column, values in first.items():
+            if all(other.get(column) == values for other in others):
+                constant[column] = values
+        return constant
+
+    def _success_rank(self, request: str) -> tuple[bool, int]:
+        """Return a key that is highest for a success. An abort may add more rows, but it changes fewer old ones."""
+        changed_old_rows = sum(row.verb != "new" for row in self.rows_of(request))
+        return not self.is_refused(request), changed_old_rows
+
+    def _is_planned_abort(self, request: str, successful: str) -> bool:
+        """Return whether a request is refused, or ends with another status value, where `successful` does not."""
+        if self.is_refused(request):
+            return not self.is_refused(successful)
+        if any(moves_amount(row) for row in self.rows_of(request)):
+            return False  # It is another way to succeed.
+        for column, replaced in self._replaced_in_runs.items():
+            done = self._final_values[successful][column]
+            other_values = self._final_values[request][column] - done
+            if _has_text(replaced) and done and other_values:
+                return True
+        return False
+
+    def _own_arguments(self, request: str) -> dict[Column, set[Cell]]:
+        """Return the values in which a planned abort differs only because it asks for something else.
+
+        An order for a product that is sold out has another product name, for example, and that name is no status.
+        """
+        different = {}
+        for column, values in self._final_values[request].items():
+            done = self.done_values[column]
+            if values and done and values.isdisjoint(done):
+                different[column] = values
+        text_counts = Counter(table for (table, _path), values in different.items() if _has_text(values))
+
+        arguments = {}
+        for (table, path), values in different.items():
+            # If a single row differs in just one text, that text is its status, even if it was never replaced.
+            is_only_text = _has_text(values) and text_counts[table] == 1 and self._leaves_single_row(request, table)
+            if not is_only_text and (table, path) not in self._replaced_in_runs:
+                arguments[table, path] = values
+        return arguments
+
+    def _leaves_single_row(self, request: str, table: str) -> bool:
+        """Return whether a request leaves one row in this table, and none in a table that only an abort writes."""
+        other_tables = tables_of(self.done_rows) - {table}
+        written = [row.table for row in self.rows_of(request) if row.store == "table" and row.table not in other_tables]
+        return written == [table]
+
+    # Inferring the values for unfinished.
+
+    @cached_property
+    def _replaced_in_trials(self) -> _Values:
+        return _replaced_values(row for trial in self._trials for row in trial.changes if not row.is_foreign)
+
+    @cached_property
+    def _unfinished_values(self) -> _Values:
+        """The values that a single attempt writes and replaces, and with which no reference run ends."""
+        rows = []
+        for trial in self._trials:
+            # A retry may take up a row that had ended as "failed", which does not make "failed" unfinished.
+            is_sent_once = len(trial.answers) == 1
+            rows += [row for row in trial.changes if is_sent_once or self._is_of_one_aborted_attempt(row)]
+        unfinished = _replaced_values(row for row in rows if not row.is_foreign)
+        for column, values in self._replaced_in_runs.items():
+            unfinished[column] |= values
+
+        for column, values in unfinished.items():
+            values.discard(None)
+            for final_values in self._final_values.values():
+                values.difference_update(final_values[column])
+        return unfinished
+
+    def _is_of_one_aborted_attempt(self, row: Change) -> bool:
+        """Return whether a row is new, and no retry has begun it again or finished it."""
+        if row.verb != "new":
+            return False
+        for path, value in values_in(row):
+            is_begun_again = value in self._replaced_in_runs.get((row.table, path), ())
+            is_finished = path in row.passed and value in self.done_values[row.table, path]
+            if is_begun_again or is_finished:
+                return False
+        return True
 
 
-def is_word(value: Cell) -> bool:
+def is_text(value: Cell) -> bool:
+    """Return whether a value is a text that could be a status, so neither empty nor a foreign key."""
     return isinstance(value, str) and bool(value) and not ROW_REFERENCE.fullmatch(value)
 
 
 def values_in(row: Change) -> Iterator[tuple[str, Cell]]:
-    """Yield the new words and numbers, without those that stand for a whole collection."""
+    """Yield the new texts and numbers of a row with their paths, except those that stand for a whole collection."""
     for path, (_old, new) in row.cells.items():
-        is_single = not (path.endswith((ENTRIES, ".length")) or "[]" in path or ".*" in path)
-        if is_single and (isinstance(new, float) or is_word(new)):
+        if is_collection(path) or path.endswith((ENTRIES, ".length")):
+            continue
+        if isinstance(new, float) or is_text(new):
             yield path, new
 
 
-def numbers_at(path: str, rows: Sequence[Change]) -> list[float]:
-    return [step for row in rows if (step := row.step_at(path))]
+def moves_amount(row: Change) -> bool:
+    """Return whether a change raises or lowers a number in an old row, such as a balance."""
+    return row.verb == "changed" and any(row.step_at(path) for path in row.cells)
 
 
-def _final_values(rows: Iterable[Change]) -> _Values:
+def _texts_in(row: Change) -> list[tuple[str, str]]:
+    return [(path, value) for path, value in values_in(row) if isinstance(value, str)]
+
+
+def _has_text(values: Iterable[Cell]) -> bool:
+    return any(is_text(value) for value in values)
+
+
+def _values_by_column(rows: Iterable[Change]) -> _Values:
     values: _Values = defaultdict(set)
     for row in rows:
         for path, value in values_in(row):
@@ -203,7 +273,7 @@ def _final_values(rows: Iterable[Change]) -> _Values:
     return values
 
 
-def _passed_values(rows: Iterable[Change]) -> _Values:
+def _replaced_values(rows: Iterable[Change]) -> _Values:
     values: _Values = defaultdict(set)
     for row in rows:
         for path, passed in row.passed.items():

@@ -1,7 +1,10 @@
-"""Sorts the differences between a trial and a reference run. Each rule takes away only what it explains.
+"""Which differences between a trial and a reference run are no proof of a bug?
 
-An *excuse* follows from the recording: that difference is right. A *doubt* may be right or a bug, as a new row may be
-the log of an error or a refund beside delivered goods. The user is asked about those. All that is left is wrong.
+    tolerated    The recording shows that it is harmless, such as a cache that is empty.
+    doubtful     Only the user can tell. A new row may be the log of an error, or a refund beside delivered goods.
+    wrong        All that no rule here takes away.
+
+Each rule is one method, which yields the changes that it explains.
 """
 
 from collections.abc import Callable, Iterator
@@ -9,7 +12,16 @@ from dataclasses import dataclass
 
 from chaosctl.applications.records.trials import Change, Moment, Trial, WarmUp
 from chaosctl.applications.reference.behavior import Scope, is_among
-from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, cells_at, kind_of
+from chaosctl.applications.reference.comparison import (
+    Comparison,
+    Mismatch,
+    by_kind,
+    cells_at,
+    kind_of,
+    kinds_of,
+    new_value,
+    tables_of,
+)
 from chaosctl.applications.reference.rows import CALL_LABEL
 
 MAX_DRAWN_TOKENS = 1000
@@ -19,194 +31,227 @@ Rule = Callable[[Mismatch], Iterator[Change]]
 
 @dataclass
 class Tolerances:
-    """For one trial and one reference run, whose changes are `usual`."""
+    """The rules, for one trial and the `expected` changes of one ending."""
 
     trial: Trial
-    usual: list[Change]
+    expected: list[Change]
     warm_up: WarmUp
     scope: Scope
     comparison: Comparison
 
-    def apply(self, mismatch: Mismatch) -> tuple[Mismatch, list[str]]:
-        """Return what is not excused, and the remarks on the rest."""
-        rules: dict[Rule, str] = {
-            self._fleeting_keys: "",
+    def without_tolerated(self, mismatch: Mismatch) -> tuple[Mismatch, list[str]]:
+        """Return the differences that are not tolerated, and the report's remarks on those that are."""
+        remark_by_rule: dict[Rule, str] = {
+            self._short_lived_keys: "",
             self._empty_caches: "",
             self._allowed_duplicates: "",
             self._gaps_in_sequences: "",
             self._skipped_tokens: "a fencing token in {} skips a number",
             self._unused_tokens: "a fencing token in {} is drawn and not used",
-            self._second_mails: "after a fault, a mail to {} is sent again",
+            self._resent_mails: "after a fault, a mail to {} is sent again",
             self._counted_attempts: "a job in {} counts its attempts",
         }
         remarks = []
-        for rule, remark in rules.items():
-            tolerated = list(rule(mismatch))
-            mismatch = mismatch.without(tolerated)
-            if tolerated and remark:
-                remarks.append(remark.format(", ".join(sorted({change.table for change in tolerated}))))
+        for rule, remark in remark_by_rule.items():
+            if tolerated := list(rule(mismatch)):
+                mismatch = mismatch.without(tolerated)
+                if remark:
+                    remarks.append(remark.format(", ".join(sorted(tables_of(tolerated)))))
         return mismatch, remarks
 
-    def without_doubts(self, mismatch: Mismatch) -> Mismatch:
-        """Return what is wrong for certain."""
-        for rule in (self._expiring_keys, self._keys_that_may_be_caches, self._notes_in_jobs, self._records_of_failure):
+    def without_doubtful(self, mismatch: Mismatch) -> Mismatch:
+        """Return the differences that are wrong for certain."""
+        for rule in (self._expiring_keys, self._possible_caches, self._possible_retry_notes, self._error_path_rows):
             mismatch = mismatch.without(rule(mismatch))
         return mismatch
 
-    # Excuses.
+    # Tolerated differences.
 
-    def _fleeting_keys(self, mismatch: Mismatch) -> Iterator[Change]:
-        """A key that may expire during a trial may be there or not."""
+    def _short_lived_keys(self, mismatch: Mismatch) -> Iterator[Change]:
+        """Yield the keys that expire so soon that they may be gone by the end of a trial."""
         return (change for change in self._expiring_keys(mismatch) if change.is_fleeting)
 
     def _empty_caches(self, mismatch: Mismatch) -> Iterator[Change]:
-        """A cache may be empty at any time. If it expires, it may also be filled."""
-        surplus, missing = (list(filter(self.scope.is_cache, side)) for side in mismatch)
-        filled, emptied = ({each.table for each in surplus if each.verb == verb} for verb in ("new", "gone"))
-        expected = {each.table for each in missing}
-        for change in surplus:
-            if change.verb == "gone" or (change.verb == "new" and change.expires and change.table not in expected):
+        """Yield the cache keys that are absent, or that are extra and will expire. A wrong value is not tolerated."""
+        surplus = [change for change in mismatch.surplus if self.scope.is_cache(change)]
+        missing = [change for change in mismatch.missing if self.scope.is_cache(change)]
+        evicted = [change for change in surplus if change.verb == "gone"]
+        filled = [change for change in surplus if change.verb == "new"]
+        expected_keys, evicted_keys, filled_keys = tables_of(missing), tables_of(evicted), tables_of(filled)
+
+        yield from evicted
+        for change in filled:
+            if change.expires and change.table not in expected_keys:
                 yield change
         for change in missing:
-            if change.table in emptied or (change.verb == "new" and change.table not in filled):
+            was_never_filled = change.verb == "new" and change.table not in filled_keys
+            if was_never_filled or change.table in evicted_keys:
                 yield change
 
     def _allowed_duplicates(self, mismatch: Mismatch) -> Iterator[Change]:
-        """An effect with `times = "at-least-once"` may repeat, and so may the rows and calls that its query reads."""
+        """Yield the repeats of each effect with `times = "at-least-once"`, and as many rows that its query reads."""
         for name, effect in self.warm_up.effects.items():
-            repeats = [each for each in self._copies(mismatch) if (each.store, each.table) == ("effect", name)]
-            if effect.may_repeat and repeats:
-                yield from repeats
-                for table in effect.tables:
-                    rows = [each for each in self._copies(mismatch) if each.store != "effect"]
-                    yield from [each for each in rows if is_among(each.table, [table])][: len(repeats)]
+            if not effect.may_repeat:
+                continue
+            duplicates = self._duplicates(mismatch)
+            repeats = [each for each in duplicates if each.store == "effect" and each.table == name]
+            yield from repeats
+            for table in effect.tables:
+                rows = [each for each in duplicates if each.store != "effect" and is_among(each.table, [table])]
+                yield from rows[: len(repeats)]
 
     def _gaps_in_sequences(self, mismatch: Mismatch) -> Iterator[Change]:
-        """A number that is always the key of a table's newest row is no counter, also without a foreign key."""
-        for found, usual, paths in self._pairs(mismatch):
-            if not found.newest_of:
-                continue
-            reference_runs = [row for rows in self.comparison.rows(kind_of(found)) for row in rows]
-            rows_by_path = {
-                path: [found, usual, *(row for row in reference_runs if path in row.cells)] for path in paths
-            }
-            if all(map(_names_newest_row, rows_by_path, rows_by_path.values())):
-                yield from (found, usual)
+        """Yield the rows that differ only in a number such as `last_order_id`, which points to a table's newest row.
+
+        It looks like a counter that rises by 1, but it rises by 2 after a rollback has used up a key.
+        """
+        for actual, expected, paths in self._pairs(mismatch):
+            if actual.newest_of and all(self._points_to_newest_row(actual, expected, path) for path in paths):
+                yield from (actual, expected)
+
+    def _points_to_newest_row(self, actual: Change, expected: Change, path: str) -> bool:
+        reference_rows = [row for row in self.comparison.reference_rows(kind_of(actual)) if path in row.cells]
+        tables = set(actual.newest_of.get(path, ()))
+        for row in (expected, *reference_rows):
+            tables.intersection_update(row.newest_of.get(path, ()))
+        return bool(tables)
 
     def _skipped_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
-        """An attempt that fails has drawn a fencing token too. Columns that copy the token are then higher as well."""
+        """Yield the rows that differ only in a fencing token or a copy of it, since a failed attempt draws one too."""
         tokens = self.warm_up.tokens
-        drawn, usually_drawn = (_numbers_drawn(tokens, rows) for rows in (self.trial.changes, self.usual))
+        if not tokens:
+            return
+        drawn_in_trial = _numbers_drawn(tokens, self.trial.changes)
+        drawn_in_reference = _numbers_drawn(tokens, self.expected)
         may_have_drawn_none = any(answer.is_error or answer.is_refusal for answer in self.trial.answers)
 
-        def is_token(found: Change, usual: Change, path: str) -> bool:
-            new, usual_new = (each.cells.get(path, (None, None))[1] for each in (found, usual))
-            is_copy = new in drawn and usual_new in usually_drawn and found.step_at(path) > usual.step_at(path)
-            is_lost_count = found.step_at(path) < usual.step_at(path) and not may_have_drawn_none
-            return is_copy or ((found.table, path) in tokens and not is_lost_count)
+        def is_explained(actual: Change, expected: Change, path: str) -> bool:
+            step, expected_step = actual.step_at(path), expected.step_at(path)
+            if (actual.table, path) in tokens:
+                return step >= expected_step or may_have_drawn_none
+            is_copy = new_value(actual, path) in drawn_in_trial and new_value(expected, path) in drawn_in_reference
+            return is_copy and step > expected_step
 
-        for found, usual, paths in self._pairs(mismatch) if tokens else ():
-            if paths and all(is_token(found, usual, path) for path in paths):
-                yield from (found, usual)
+        for actual, expected, paths in self._pairs(mismatch):
+            if paths and all(is_explained(actual, expected, path) for path in paths):
+                yield from (actual, expected)
 
     def _unused_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
-        """The token may be all that such an attempt leaves in a row."""
-        tokens, replaced = self.warm_up.tokens, set(map(kind_of, mismatch.missing))
-        for found in (row for row in mismatch.surplus if kind_of(row) not in replaced):
-            cells = {(found.table, path) for path in found.cells if path != "expires"}
-            if cells and cells <= tokens:
-                yield found
+        """Yield the extra rows in which a failed attempt has only drawn a fencing token."""
+        tokens = self.warm_up.tokens
+        for row in _extra_rows(mismatch):
+            columns = {(row.table, path) for path in row.cells if path != "expires"}
+            if columns and columns <= tokens:
+                yield row
 
-    def _second_mails(self, mismatch: Mismatch) -> Iterator[Change]:
-        """SMTP has no idempotency key. Whoever does not know whether a mail has arrived must send it again."""
+    def _resent_mails(self, mismatch: Mismatch) -> Iterator[Change]:
+        """Yield the mails that were sent again after a fault.
+
+        SMTP has no idempotency key, so a program that does not know whether a mail has arrived must send it again.
+        """
         trial = self.trial
         is_only_held = trial.has_stalled_leader or (trial.is_failover and not trial.hits_active_replica)
         if trial.has_broken_something and not is_only_held:
-            yield from (change for change in self._copies(mismatch) if change.store == "mail")
+            yield from (change for change in self._duplicates(mismatch) if change.store == "mail")
 
     def _counted_attempts(self, mismatch: Mismatch) -> Iterator[Change]:
-        """The row of a job may count its retry in one column, and then also note the error and the next try."""
-        for found, usual, paths in self._pairs(mismatch):
-            counts = [path for path in paths if _counts_further(found, usual, path)]
-            if len(counts) == 1 and is_among(found.table, self.scope.queues) and self._has_notes(found, usual, paths):
-                yield from (found, usual)
+        """Yield the jobs in a queue that count their retry in one column, and perhaps note the error and a time."""
+        for actual, expected, paths in self._pairs(mismatch):
+            counters = [path for path in paths if _counts_further(actual, expected, path)]
+            is_job = is_among(actual.table, self.scope.queues)
+            if is_job and len(counters) == 1 and self._differs_by_retry(actual, expected, paths):
+                yield from (actual, expected)
 
-    # Doubts.
+    # Doubtful differences.
 
     def _expiring_keys(self, mismatch: Mismatch) -> Iterator[Change]:
-        """A key that expires may be a cache or a session. But a counter, such as a rate limit, must win a race."""
-        kept = {each.table for each in mismatch.surplus if not each.expires}  # It may have lost its expiry.
-        for found, usual, _paths in self._pairs(mismatch) if self.trial.race else ():
-            if all(isinstance(each.cells.get("value", (0, ""))[1], float) for each in (found, usual)):
-                kept.add(found.table)
-        yield from (each for each in mismatch.changes if each.expires and each.table not in kept)
+        """Yield the keys that expire, because they may be caches or sessions.
 
-    def _keys_that_may_be_caches(self, mismatch: Mismatch) -> Iterator[Change]:
-        """A request looks for a key, reads a table, and writes the key. So it does for a cache, and for a basket."""
-        wrong = {change.table for change in mismatch.surplus}
-        lost = [each for each in mismatch.missing if (each.store, each.verb) == ("redis", "new")]
-        for request in map(self.warm_up.request, self.trial.requests) if lost else ():
-            if any(is_among(table, request.reads) for table in self.warm_up.tables):
-                yield from (each for each in lost if is_among(each.table, request.reads) and each.table not in wrong)
-
-    def _notes_in_jobs(self, mismatch: Mismatch) -> Iterator[Change]:
-        """A row in a table that is polled may be a job that notes its retry, or an order that notes a refund."""
-        for found, usual, paths in self._pairs(mismatch):
-            if is_among(found.table, self.warm_up.polled) and self._has_notes(found, usual, paths):
-                yield from (found, usual)
-
-    def _records_of_failure(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Only an error path makes this row or call.
-
-        If the work is not done and the last retry is refused, there is no doubt: it is a lock that nobody releases.
+        Two cases stay wrong: a key that has lost its expiry, and a counter, such as a rate limit, that a race breaks.
         """
+        wrong_keys = tables_of(change for change in mismatch.surplus if not change.expires)
+        if self.trial.race:
+            for actual, expected, _paths in self._pairs(mismatch):
+                if isinstance(new_value(actual, "value"), float) and isinstance(new_value(expected, "value"), float):
+                    wrong_keys.add(actual.table)
+        for change in mismatch.changes:
+            if change.expires and change.table not in wrong_keys:
+                yield change
+
+    def _possible_caches(self, mismatch: Mismatch) -> Iterator[Change]:
+        """Yield the missing keys of a request that reads both the key and a table.
+
+        That is how a cache is filled, but a shopping basket causes the same traffic.
+        """
+        keys_with_wrong_value = tables_of(mismatch.surplus)
+        for change in mismatch.missing:
+            is_new_key = change.store == "redis" and change.verb == "new"
+            if not is_new_key or change.table in keys_with_wrong_value:
+                continue
+            for request in self.trial.requests:
+                reads = self.warm_up.request(request).reads
+                if is_among(change.table, reads) and any(is_among(table, reads) for table in self.warm_up.tables):
+                    yield change
+
+    def _possible_retry_notes(self, mismatch: Mismatch) -> Iterator[Change]:
+        """Yield the polled rows with an extra note. A job may note its retry so, but an order its refund too."""
+        for actual, expected, paths in self._pairs(mismatch):
+            if is_among(actual.table, self.warm_up.polled) and self._differs_by_retry(actual, expected, paths):
+                yield from (actual, expected)
+
+    def _error_path_rows(self, mismatch: Mismatch) -> Iterator[Change]:
+        """Yield the new rows and calls that only the handling of an error makes, such as an entry in an error log."""
         answers = self.trial.answers
-        is_locked_out = not self.trial.race and len(answers) > 1 and answers[-1].is_refusal
-        if is_locked_out and (mismatch.missing or not self.usual):
-            return
-        replaced = set(map(kind_of, mismatch.missing))
-        for change in mismatch.surplus:
-            if change.verb == "new" and kind_of(change) not in replaced and self._is_unlike_reference_runs(change):
+        is_retry_refused = not self.trial.race and len(answers) > 1 and answers[-1].is_refusal
+        is_work_missing = mismatch.missing or not self.expected
+        if is_retry_refused and is_work_missing:
+            return  # There is no doubt then: the row is a lock that nobody releases.
+        for change in _extra_rows(mismatch):
+            if change.verb == "new" and self._is_unlike_reference_runs(change):
                 yield change
 
     def _is_unlike_reference_runs(self, change: Change) -> bool:
-        """Return whether no reference run adds such a row, or the program has given it a word of its own after the fault."""
+        """Return whether no reference run adds such a row, or it has a text that may be a reaction to the fault."""
         kind = kind_of(change)
-        rows = [row for reference_run in self.comparison.rows(kind) for row in reference_run]
-        if not rows:
+        reference_rows = self.comparison.reference_rows(kind)
+        if not reference_rows:
             return True
-        is_marked = change.store == "mail" or is_among(change.table, self.trial.first_attempt.written_after_fault)
-        return any(
-            isinstance(pair[1], str) and self.comparison.is_whole(kind, path) and pair not in cells_at(path, rows)
-            for path, pair in change.cells.items()
-            if is_marked or path == CALL_LABEL
-        )
+        may_be_reaction = change.store == "mail" or is_among(change.table, self.trial.first_attempt.written_after_fault)
+        for path, (old, new) in change.cells.items():
+            if not (may_be_reaction or path == CALL_LABEL):
+                continue
+            is_compared_text = isinstance(new, str) and self.comparison.is_exact(kind, path)
+            if is_compared_text and (old, new) not in cells_at(path, reference_rows):
+                return True
+        return False
 
     # What the rules share.
 
-    def _has_notes(self, found: Change, usual: Change, paths: list[str]) -> bool:
+    def _differs_by_retry(self, actual: Change, expected: Change, paths: list[str]) -> bool:
         """Return whether the request's own row differs only as a retry would make it. A shared total is no such row."""
-        is_own_row = found.verb == "new" or (found.has_own_id and is_among(found.table, self.scope.queues))
-        are_notes = all(_counts_further(found, usual, path) or _is_note(found, usual, path) for path in paths)
+        is_own_row = actual.verb == "new" or (actual.has_own_id and is_among(actual.table, self.scope.queues))
+        are_notes = all(_counts_further(actual, expected, path) or _is_note(actual, expected, path) for path in paths)
         return self.trial.has_broken_something and is_own_row and are_notes
 
-    def _copies(self, mismatch: Mismatch) -> list[Change]:
-        """Return the surplus changes that look like one of the reference run's."""
-        new = [change for change in mismatch.surplus if change.verb == "new"]
-        usual = set(map(self.comparison.signature, self.usual if new else ()))
-        return [change for change in new if self.comparison.signature(change) in usual]
+    def _duplicates(self, mismatch: Mismatch) -> list[Change]:
+        """Return the surplus new rows that look just like an expected one."""
+        new_rows = [change for change in mismatch.surplus if change.verb == "new"]
+        if not new_rows:
+            return []
+        signatures = {self.comparison.signature(change) for change in self.expected}
+        return [change for change in new_rows if self.comparison.signature(change) in signatures]
 
     def _pairs(self, mismatch: Mismatch) -> Iterator[tuple[Change, Change, list[str]]]:
         """Yield surplus changes, each with a missing one that is probably the same row, and where they differ."""
         missing = by_kind(reversed(mismatch.missing))
-        for found in mismatch.surplus:
-            if alike := missing[kind_of(found)]:
-                usual = alike.pop()
-                yield found, usual, self.comparison.different_paths(found, usual)
+        for actual in mismatch.surplus:
+            if alike := missing[kind_of(actual)]:
+                expected = alike.pop()
+                yield actual, expected, self.comparison.different_paths(actual, expected)
 
 
 def _numbers_drawn(tokens: set[tuple[str, str]], rows: list[Change]) -> set[float]:
-    """Return the values through which these counters have gone."""
+    """Return the values through which these counters have gone: 6 and 7 for one that rose from 5 to 7."""
     numbers: set[float] = set()
     for row in rows:
         for path, (_old, new) in row.cells.items():
@@ -215,17 +260,20 @@ def _numbers_drawn(tokens: set[tuple[str, str]], rows: list[Change]) -> set[floa
     return numbers
 
 
-def _names_newest_row(path: str, rows: list[Change]) -> bool:
-    return bool(set.intersection(*(set(row.newest_of.get(path, ())) for row in rows)))
+def _extra_rows(mismatch: Mismatch) -> list[Change]:
+    """Return the surplus rows that do not stand in place of a missing row of their kind."""
+    missing_kinds = kinds_of(mismatch.missing)
+    return [row for row in mismatch.surplus if kind_of(row) not in missing_kinds]
 
 
-def _counts_further(found: Change, usual: Change, path: str) -> bool:
-    """Return whether a number that usually rises by 0 or 1 has risen by more."""
-    step, usual_step = (each.step_at(path) for each in (found, usual))
-    return usual_step in (0, 1) and step > usual_step
+def _counts_further(actual: Change, expected: Change, path: str) -> bool:
+    """Return whether a number that is expected to rise by 0 or 1 has risen by more."""
+    expected_step = expected.step_at(path)
+    return expected_step in (0, 1) and actual.step_at(path) > expected_step
 
 
-def _is_note(found: Change, usual: Change, path: str) -> bool:
-    """Return whether a cell has a text where it is usually empty, or another time."""
-    (old, new), (_, usual_new) = (each.cells.get(path, (None, None)) for each in (found, usual))
-    return isinstance(new, Moment) or (isinstance(new, str) and not old and not usual_new)
+def _is_note(actual: Change, expected: Change, path: str) -> bool:
+    """Return whether a cell has a text where none is expected, such as `last_error`, or another time."""
+    old, new = actual.cells.get(path, (None, None))
+    is_extra_text = isinstance(new, str) and not old and not new_value(expected, path)
+    return is_extra_text or isinstance(new, Moment)

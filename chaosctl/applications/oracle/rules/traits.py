@@ -1,4 +1,6 @@
-"""Compares what the cells of a change leave out, its *traits*.
+"""Has a trial made the expected changes, but to the wrong row, in the wrong order or with the wrong date?
+
+The cells of a change leave that out, so `reference/rows.py` keeps it in the change's *traits*:
 
     trait                                       shows
     the field of the request that names a row   a transfer in the wrong direction
@@ -6,74 +8,82 @@
     the order in an array                       steps that were swapped
     the times in a text, an array or a number   a wrong date in a mail
 
-Reference runs may agree on a trait by chance: a hash seed fixes an order until the next restart, and two sequences may count
-side by side. So a trait that differs is a question, and never a failure.
+Reference runs may agree on a trait by chance: a hash seed fixes an order until the next restart, and two sequences may
+count side by side. So a trait that differs is a question to the user, and never a failure.
 """
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from functools import reduce
-from operator import and_
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.rules.endings import Case
+from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.records.trials import Change
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, kind_of
 from chaosctl.applications.reference.rows import Trait
 
 
-class OddTrait(NamedTuple):
-    """The rows of the trial and of a reference run that `words` describe."""
+class TraitMismatch(NamedTuple):
+    """The rows of the trial and of a reference run that have a trait, such as "the usual primary key"."""
 
-    words: str
+    description: str
     rows: Mismatch
 
 
-def lost_traits(case: Case) -> Iterator[OddTrait]:
+def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
     """Yield each trait that a change has in all reference runs, and not in the trial."""
-    reference_runs = [case.scope.with_traits(each.changes) for each in case.reference.runs_of(case.trial.requests[:1])]
-    if len(reference_runs) < 2 or case.trial.race == "together":  # The other request has changed the old values.
+    runs = analysis.reference.runs_of([analysis.request.name])
+    if len(runs) < 2 or analysis.trial.race == "together":  # In that race, the other request changes the old values.
         return
-    comparison, found = case.comparison, case.scope.with_traits(case.trial.changes)
-    steady = reduce(and_, (_counts(rows, comparison) for rows in reference_runs))
-    lost = steady - _counts(found, comparison)
-    ours, theirs = (Counter(map(comparison.signature, rows)) for rows in (found, reference_runs[0]))
-    for row in reference_runs[0]:
+    comparison = analysis.comparison
+    actual = analysis.scope.own_with_traits(analysis.trial.changes)
+    expected, *other_runs = [analysis.scope.own_with_traits(run.changes) for run in runs]
+    constant = _count_traits(expected, comparison)
+    for rows in other_runs:
+        constant &= _count_traits(rows, comparison)
+    lost = constant - _count_traits(actual, comparison)
+    missing_changes = Counter(map(comparison.signature, expected)) - Counter(map(comparison.signature, actual))
+    has_succeeded_at_once = analysis.has_failed == [False]
+
+    for row in expected:
         signature = comparison.signature(row)
-        # Other checks judge a change that is missing, if it has cells.
-        if ours[signature] < theirs[signature] and (not row.has_only_traits or case.has_failed != [False]):
+        # Other invariants judge a change that is missing altogether. But they do not see one that has only traits.
+        if signature in missing_changes and not (row.has_only_traits and has_succeeded_at_once):
             continue
-        # All requests share a row with a fixed key, so an earlier trial may have changed its old values.
-        is_shared = (signature, Trait.KEY, row.traits.get(Trait.KEY)) in steady
+        # All requests share a row with a constant key, so an earlier trial may have changed its old values.
+        is_shared = (signature, Trait.KEY, row.traits.get(Trait.KEY)) in constant
         for name, value in row.traits.items():
-            if (signature, name, value) in lost and not (is_shared and name.startswith(Trait.OLD)):
-                yield OddTrait(
-                    f"the usual {name}", Mismatch(_like(row, name, found), _like(row, name, reference_runs[0]))
-                )
+            if is_shared and name.startswith(Trait.OLD):
+                continue
+            if (signature, name, value) in lost:
+                mismatch = Mismatch(_with_same_trait(row, name, actual), _with_same_trait(row, name, expected))
+                yield TraitMismatch(f"the usual {name}", mismatch)
 
 
-def disturbed_traits(case: Case) -> Iterator[OddTrait]:
-    """Yield each row in which only a trait has changed, to what no request writes, if one always writes the same."""
-    reference = case.reference
-    rows = [row for row in reference.without_ignored(case.trial.changes) if row.has_only_traits]
-    for row in (row for row in rows if row.is_settled or not row.is_foreign):
-        for name in (name for name in row.traits if name.startswith((Trait.ORDER, Trait.TIMES))):
-            by_request = [
-                [_values(each.changes, row.table, name) for each in reference.runs_of([request.name])]
-                for request in reference.warm_up.requests
-            ]
-            if _is_new_where_fixed(row.traits[name], by_request) and not case.scope.why_left_out(row):
-                yield OddTrait(f"another {name}", Mismatch([row], []))
+def unexpected_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
+    """Yield each row in which only an order or a time has changed, and to something that no request writes."""
+    for row in analysis.reference.without_ignored(analysis.trial.changes):
+        may_be_late_work = row.is_foreign and not row.is_settled
+        if not row.has_only_traits or may_be_late_work or analysis.scope.why_left_out(row):
+            continue
+        for name in row.traits:
+            if name.startswith((Trait.ORDER, Trait.TIMES)) and _is_unexpected(row, name, analysis.reference):
+                yield TraitMismatch(f"another {name}", Mismatch([row], []))
 
 
-def _is_new_where_fixed(value: str, by_request: list[list[set[str]]]) -> bool:
-    written = [reference_runs for reference_runs in by_request if any(reference_runs)]
-    return bool(written) and all(
-        each == reference_runs[0] and value not in each for reference_runs in written for each in reference_runs
-    )
+def _is_unexpected(row: Change, name: str, reference: ReferenceBehavior) -> bool:
+    """Return whether requests write this trait, each always with the same values, and none with that of the row."""
+    known_values: set[str] = set()
+    for request in reference.warm_up.requests:
+        values_by_run = [_trait_values(run.changes, row.table, name) for run in reference.runs_of([request.name])]
+        if any(values != values_by_run[0] for values in values_by_run):
+            return False
+        known_values.update(*values_by_run)
+    return bool(known_values) and row.traits[name] not in known_values
 
 
-def _counts(rows: list[Change], comparison: Comparison) -> Counter[tuple[object, str, str | None]]:
+def _count_traits(rows: list[Change], comparison: Comparison) -> Counter[tuple[object, str, str | None]]:
+    """Return how often each trait occurs, by the signature of its change, its name and its value."""
     counts: Counter[tuple[object, str, str | None]] = Counter()
     for row in rows:
         signature = comparison.signature(row)
@@ -81,9 +91,9 @@ def _counts(rows: list[Change], comparison: Comparison) -> Counter[tuple[object,
     return counts
 
 
-def _like(row: Change, name: str, rows: list[Change]) -> list[Change]:
+def _with_same_trait(row: Change, name: str, rows: list[Change]) -> list[Change]:
     return [each for each in rows if kind_of(each) == kind_of(row) and each.traits.get(name) == row.traits[name]]
 
 
-def _values(rows: Iterable[Change], table: str, name: str) -> set[str]:
+def _trait_values(rows: Iterable[Change], table: str, name: str) -> set[str]:
     return {row.traits[name] for row in rows if row.table == table and name in row.traits}

@@ -1,4 +1,4 @@
-"""Sets the writes in the traffic of each request against its changes, so that a pass hides nothing.
+"""Could a bug hide in something that was not compared? To tell, each write in the traffic is set against the changes.
 
     a committed write to                    is
     a table or key that is read             compared. If it changes nothing or is undone, each trial must end so too.
@@ -12,15 +12,15 @@ A key that may be a queue is a gap if the worker has no other result, because th
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from chaosctl.applications.records.trials import CLIENTS, TIME, Change, KnownRequest, ReferenceRun, Trial, UsualMessage
 from chaosctl.applications.reference.behavior import LeftOut, ReferenceBehavior, Scope, is_among
-from chaosctl.applications.reference.comparison import Comparison, by_kind
+from chaosctl.applications.reference.comparison import Comparison, by_kind, tables_of
 from chaosctl.applications.reference.rows import Trait
 from chaosctl.experiment.suggestions import join_names
 
-HOW_TO_GO_ON = 'Declare an effect for it in [expect.effects], or add "{}" to expect.ignore.'
+UNREAD_ADVICE = 'Declare an effect for it in [expect.effects], or add "{}" to expect.ignore.'
 
 ONLY_ONCE = (
     "{request} changed {table} only in the first run of the scenario, so no trial has tested that write. "
@@ -39,153 +39,171 @@ VARYING_CALLS = (
 )
 
 
-class Account:
-    """Collects that for all instances of a search."""
+class WriteCoverage:
+    """Collects the gaps, and all that was not compared, from each instance of a search."""
 
     def __init__(self, ignore: Sequence[str]) -> None:
         self.gaps: list[str] = []
         self.notes: list[str] = []
         """What got no fault of its own."""
         self._ignore = set(ignore)
-        self._names: defaultdict[str, set[str]] = defaultdict(set)
+        self._not_compared: defaultdict[str, set[str]] = defaultdict(set)
 
     def not_compared(self) -> dict[str, list[str]]:
-        """Return tables, columns and keys, by the reason."""
-        return {
-            reason: sorted(names) for reason, names in (self._names | {"expect.ignore": self._ignore}).items() if names
-        }
+        """Return the tables, columns and keys that were not compared, by the reason."""
+        by_reason = self._not_compared | {"expect.ignore": self._ignore}
+        return {reason: sorted(names) for reason, names in by_reason.items() if names}
 
     def add(self, reference: ReferenceBehavior, tested: Sequence[str], trials: Sequence[Trial]) -> None:
-        """Account for the requests with these names, and for the trials of one instance."""
-        requests = [request for request in reference.warm_up.requests if request.name in tested]
-        if reads := [each.name for each in reference.warm_up.requests if each.is_safe and each.name not in tested]:
-            self.notes.append(f"Faults in {join_names(reads)}.")
+        """Add one instance, with its trials. `tested` names the requests that the plan has trials for."""
+        warm_up = reference.warm_up
+        requests = [request for request in warm_up.requests if request.name in tested]
+        untested_reads = [each.name for each in warm_up.requests if each.is_safe and each.name not in tested]
+        if untested_reads:
+            self.notes.append(f"Faults in {join_names(untested_reads)}.")
         self.gaps += unread_stores(reference, tested)
         self.gaps += _unseen_jobs(reference, requests)
-        self._add_blind(reference, requests)
-        self._names["Tables that are too large"].update(reference.warm_up.too_large)
+        self._add_requests_without_changes(reference, requests)
+        self._not_compared["Tables that are too large"].update(warm_up.too_large)
         for request in requests:
             self._add_writes(reference, request)
-            self._add_changes(reference, request)
+            self._add_unexplained_changes(reference, request)
         records: list[ReferenceRun | Trial] = [*reference.runs, *trials]
-        for each in records:
-            if set(tested).issuperset(each.requests):
-                self._add_left_out(reference.scope(each.requests), reference.without_ignored(each.changes))
+        for record in records:
+            if set(tested).issuperset(record.requests):
+                self._add_left_out(reference.scope(record.requests), reference.without_ignored(record.changes))
         self._add_reference_runs(reference, tested)
         for request in requests:
             self.gaps += _unreliable_effects(reference, request)
 
-    def _add_blind(self, reference: ReferenceBehavior, requests: list[KnownRequest]) -> None:
-        blind = [each.name for each in requests if not _changes(reference, each)]
-        later = [
-            *reference.warm_up.idle_changes,
-            *(change for reference_run in reference.runs for change in reference_run.changes),
-        ]
-        changing = {change.table for change in later}
-        for name in blind:
-            for table in reference.warm_up.request(name).first_tables:
-                if not (is_among(table, changing) or reference.is_ignored(table)):
-                    self.gaps.append(ONLY_ONCE.format(request=name, table=table))
-        if blind and len(blind) == len(requests):
+    def _add_requests_without_changes(self, reference: ReferenceBehavior, requests: list[KnownRequest]) -> None:
+        without_changes = [request for request in requests if not _compared_changes(reference, request)]
+        still_changing = tables_of(reference.warm_up.idle_changes)
+        for run in reference.runs:
+            still_changing |= tables_of(run.changes)
+        for request in without_changes:
+            for table in request.first_tables:
+                if not (is_among(table, still_changing) or reference.is_ignored(table)):
+                    self.gaps.append(ONLY_ONCE.format(request=request.name, table=table))
+        if requests and len(without_changes) == len(requests):
             self.gaps.append(
                 "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
             )
-        self._names["Requests without a change that could be compared"].update(blind)
+        names = [request.name for request in without_changes]
+        self._not_compared["Requests without a change that could be compared"].update(names)
 
     def _add_writes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
-        warm_up, committed = reference.warm_up, _committed(request)
-        named = {message.exchange for message in committed if message.writes}
-        self._names["Commits that name no table or key, apart from what follows from them"].update(
-            f"{each.dest}: {each.label}"
-            for each in committed
-            if each.commits and each.exchange not in named and warm_up.role_of(each.dest) != "stub"
-        )
-        tables = {name for each in committed if each.is_sql for name in each.writes if not name.endswith("()")}
+        """Follow each committed write in the traffic to the table that it changes."""
+        committed = _committed_calls(request)
+        exchanges_with_table = {message.exchange for message in committed if message.writes}
+        without_table = self._not_compared["Commits that name no table or key, apart from what follows from them"]
+        tables: set[str] = set()
+        for message in committed:
+            is_to_stub = reference.warm_up.role_of(message.dest) == "stub"
+            if message.commits and not is_to_stub and message.exchange not in exchanges_with_table:
+                without_table.add(f"{message.dest}: {message.label}")
+            if message.is_sql:
+                tables.update(message.writes)
         for table in sorted(tables):
-            if not reference.is_ignored(table):
-                self._add_table(reference, request, table)
+            is_procedure = table.endswith("()")
+            if not (is_procedure or reference.is_ignored(table)):
+                self._add_written_table(reference, request, table)
 
-    def _add_table(self, reference: ReferenceBehavior, request: KnownRequest, table: str) -> None:
-        warm_up, advice = reference.warm_up, HOW_TO_GO_ON.format(table)
-        is_too_large = any(is_among(each, [table]) for each in warm_up.too_large)
-        if not is_too_large and any(is_among(each, [table]) for each in warm_up.tables):
-            if not any(is_among(each, [table]) for each in reference.scope([request.name]).tables):
-                self._names["Writes that change nothing, are undone, or only set a recent time to now"].add(table)
+    def _add_written_table(self, reference: ReferenceBehavior, request: KnownRequest, table: str) -> None:
+        def is_one_of(tables: Iterable[str]) -> bool:
+            return any(is_among(each, [table]) for each in tables)
+
+        is_too_large = is_one_of(reference.warm_up.too_large)
+        is_read = is_one_of(reference.warm_up.tables) and not is_too_large
+        if is_read:
+            if not is_one_of(reference.scope([request.name]).tables):
+                self._not_compared["Writes that change nothing, are undone, or only set a recent time to now"].add(
+                    table
+                )
             return
-        # A view or a partition changes a table that no statement names.
-        is_alias = not is_too_large and _unnamed(reference, request)
-        if is_alias or request.unread_stores:
-            self._names["Written, but not read under that name"].add(table)
+        # A write to a view or a partition shows as a change of a table that no statement names.
+        may_be_alias = not is_too_large and _changes_without_write(reference, request)
+        if may_be_alias or request.unread_stores:
+            self._not_compared["Written, but not read under that name"].add(table)
         else:
             why = "is too large to compare" if is_too_large else "is no table that chaosctl can read"
-            self.gaps.append(f"{request.name} writes to {table}, which {why}. {advice}")
+            self.gaps.append(f"{request.name} writes to {table}, which {why}. {UNREAD_ADVICE.format(table)}")
 
-    def _add_changes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
-        stores = {"table" if message.is_sql else "redis" for message in _committed(request) if message.commits}
-        unnamed = _unnamed(reference, request)
-        for change in unnamed:
-            if change.store not in stores:
+    def _add_unexplained_changes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
+        """Add the changes that no write names: as a note if their store has some commit, and otherwise as a gap."""
+        commits = [message for message in _committed_calls(request) if message.commits]
+        stores_with_commit = {"table" if message.is_sql else "redis" for message in commits}
+        written_indirectly = set()
+        for change in _changes_without_write(reference, request):
+            if change.store in stores_with_commit:
+                written_indirectly.add(change.table)
+            else:
                 self.gaps.append(f"{request.name} changes {change.table} without a commit at which a fault could aim.")
-        if tables := sorted({change.table for change in unnamed if change.store in stores}):
+        if written_indirectly:
+            tables = ", ".join(sorted(written_indirectly))
             self.notes.append(
-                f"Faults at the writes of {request.name} to {', '.join(tables)}: no usual message names them. "
+                f"Faults at the writes of {request.name} to {tables}: no usual message names them. "
                 "A trigger, a procedure or a poll may do that."
             )
 
     def _add_left_out(self, scope: Scope, changes: list[Change]) -> None:
         for change in changes:
             if reason := scope.why_left_out(change):
-                self._names[reason.value].add(change.table)
+                self._not_compared[reason.value].add(change.table)
             elif change.is_fleeting:
-                self._names["Redis keys that may expire during a trial"].add(change.table)
+                self._not_compared["Redis keys that may expire during a trial"].add(change.table)
             elif scope.is_cache(change):
-                self._names["Whether a cache is filled"].add(change.table)
+                self._not_compared["Whether a cache is filled"].add(change.table)
             else:
-                self._add_blurred(change)
+                self._add_times_and_orders(change)
 
-    def _add_blurred(self, change: Change) -> None:
-        """List what the cells of a change leave out."""
-        times = [path for path, (_old, new) in change.cells.items() if TIME in str(new)]
-        times += [name.removeprefix(Trait.OLD) for name, text in change.traits.items() if text == TIME]
-        self._names["Differences in times that the clock could explain"].update(
-            f"{change.table}.{path}" for path in times
-        )
-        self._names["The order within arrays, where it varies or two requests meet"].update(
-            f"{change.table}.{name.removeprefix(Trait.ORDER)}" for name in change.traits if name.startswith(Trait.ORDER)
-        )
+    def _add_times_and_orders(self, change: Change) -> None:
+        """Add the times and the orders of arrays that the cells of a change leave out."""
+        times = self._not_compared["Differences in times that the clock could explain"]
+        orders = self._not_compared["The order within arrays, where it varies or two requests meet"]
+        for path, (_old, new) in change.cells.items():
+            if TIME in str(new):
+                times.add(f"{change.table}.{path}")
+        for name, text in change.traits.items():
+            if text == TIME:
+                times.add(f"{change.table}.{name.removeprefix(Trait.OLD)}")
+            if name.startswith(Trait.ORDER):
+                orders.add(f"{change.table}.{name.removeprefix(Trait.ORDER)}")
 
     def _add_reference_runs(self, reference: ReferenceBehavior, tested: Sequence[str]) -> None:
-        for names, race in dict.fromkeys((tuple(each.requests), each.race) for each in reference.runs):
-            if set(tested).issuperset(names):
-                self._add_variation(names[0], reference.scope(names).comparison(race))
-                stubs = {
-                    stub
-                    for reference_run in reference.runs_of(names, race)
-                    for stub in reference.doubled_stubs(reference_run)
-                }
-                self.gaps += [VARYING_CALLS.format(request=names[0], stub=stub) for stub in sorted(stubs)]
+        """Add what varies between reference runs of the same requests, because no trial is held to that."""
+        ways_to_send = dict.fromkeys((tuple(run.requests), run.race) for run in reference.runs)
+        for requests, race in ways_to_send:
+            if not set(tested).issuperset(requests):
+                continue
+            self._add_variation(requests[0], reference.scope(requests).comparison(race))
+            stubs: set[str] = set()
+            for run in reference.runs_of(requests, race):
+                stubs |= reference.doubled_stubs(run)
+            self.gaps += [VARYING_CALLS.format(request=requests[0], stub=stub) for stub in sorted(stubs)]
 
     def _add_variation(self, request: str, comparison: Comparison) -> None:
-        for store, table, _verb in sorted(comparison.unsteady):
-            self._names["Tables whose number of changes varies"].add(table)
+        for store, table, _verb in sorted(comparison.varying_counts):
+            self._not_compared["Tables whose number of changes varies"].add(table)
             if store in ("call", "mail"):
                 self.gaps.append(VARYING_CALLS.format(request=request, stub=table))
-        self._names["Values that vary without a fault, such as IDs"].update(
-            f"{kind[1]}.{path}"
-            for kind, path in comparison.views
-            if not (comparison.is_whole(kind, path) or kind in comparison.unsteady)
-        )
+        varying_values = self._not_compared["Values that vary without a fault, such as IDs"]
+        for kind, path in comparison.projections:
+            _store, table, _verb = kind
+            if kind not in comparison.varying_counts and not comparison.is_exact(kind, path):
+                varying_values.add(f"{table}.{path}")
 
 
 def unread_stores(reference: ReferenceBehavior, requests: Sequence[str]) -> Iterator[str]:
     """Yield a gap for each store that these requests use, that cannot be read, and that the file does not ignore."""
-    users: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
-    for name in requests:
-        for store in reference.warm_up.request(name).unread_stores.items():
-            users[store].append(name)
-    for (name, why), names in users.items():
-        if not reference.is_ignored(name):
-            yield f"{names[0]} uses {name}, which {why}. A lost write there would not show. {HOW_TO_GO_ON.format(name)}"
+    first_user: dict[tuple[str, str], str] = {}
+    for request in requests:
+        for store, why in reference.warm_up.request(request).unread_stores.items():
+            first_user.setdefault((store, why), request)
+    for (store, why), request in first_user.items():
+        if not reference.is_ignored(store):
+            advice = UNREAD_ADVICE.format(store)
+            yield f"{request} uses {store}, which {why}. A lost write there would not show. {advice}"
 
 
 def _unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> Iterator[str]:
@@ -194,7 +212,7 @@ def _unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> 
     Trials are compared with what happens without a fault, so they would take that loss or repetition for right.
     """
     scope = reference.scope([request.name])
-    changes_by_run = [scope.own(reference_run.changes) for reference_run in reference.runs_of([request.name])]
+    changes_by_run = [scope.own(run.changes) for run in reference.runs_of([request.name])]
     for name, effect in reference.warm_up.effects.items():
         counts = [len(by_kind(changes)["effect", name, "new"]) for changes in changes_by_run]
         if any(counts) and not all(counts):
@@ -212,43 +230,51 @@ def _unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> 
 def _unseen_jobs(reference: ReferenceBehavior, requests: list[KnownRequest]) -> Iterator[str]:
     """Yield a gap for each request that always changes keys that may be a queue, if nothing else shows its job."""
     for request in requests:
-        scope, keys_of_reference_runs = reference.scope([request.name]), []
-        for reference_run in reference.runs_of([request.name]):
-            lasting = (each for each in reference.without_ignored(reference_run.changes) if not each.is_fleeting)
-            keys_of_reference_runs.append({each.table for each in lasting if scope.why_left_out(each) is LeftOut.QUEUE})
-        keys = set.intersection(*keys_of_reference_runs or [set()])
-        if keys and not _shows_its_job(reference, request):
+        keys_by_run = [_lasting_queue_keys(reference, run) for run in reference.runs_of([request.name])]
+        if not keys_by_run:
+            continue
+        keys = set.intersection(*keys_by_run)
+        if keys and not _has_visible_job_result(reference, request):
             yield UNSEEN_JOB.format(request=request.name, keys=join_names(sorted(keys)))
 
 
-def _shows_its_job(reference: ReferenceBehavior, request: KnownRequest) -> bool:
+def _lasting_queue_keys(reference: ReferenceBehavior, run: ReferenceRun) -> set[str]:
+    scope = reference.scope(run.requests)
+    lasting = [change for change in reference.without_ignored(run.changes) if not change.is_fleeting]
+    return {change.table for change in lasting if scope.why_left_out(change) is LeftOut.QUEUE}
+
+
+def _has_visible_job_result(reference: ReferenceBehavior, request: KnownRequest) -> bool:
     """Return whether a request has a declared effect, or a compared change that may come from a worker."""
-    warm_up, changes = reference.warm_up, _changes(reference, request)
+    warm_up, changes = reference.warm_up, _compared_changes(reference, request)
     if any(change.store == "effect" for change in changes):
         return True
     if not warm_up.has_worker:
         return bool(changes)  # The worker is a thread of another program.
-    work = [each for each in _committed(request) if warm_up.role_of(each.source) == "worker"]
+    work = [each for each in _committed_calls(request) if warm_up.role_of(each.source) == "worker"]
     written = {name for each in work for name in each.writes}
     is_indirect = any(each.is_sql or warm_up.role_of(each.dest) != "server" for each in work)  # A trigger, or a call.
     return any(is_indirect or is_among(change.table, written) for change in changes)
 
 
-def _committed(request: KnownRequest) -> list[UsualMessage]:
+def _committed_calls(request: KnownRequest) -> list[UsualMessage]:
     """Return the calls of programs that commit, and those in a transaction that does."""
     calls = [each for each in request.messages if not (each.is_answer or each.is_delivery or each.source == CLIENTS)]
     exchanges = {each.exchange for each in calls if each.commits}
     return [each for each in calls if each.exchange in exchanges]
 
 
-def _changes(reference: ReferenceBehavior, request: KnownRequest) -> list[Change]:
-    """Return what a request usually changes, as far as that is compared."""
-    scope, reference_runs = reference.scope([request.name]), reference.runs_of([request.name])
-    return scope.comparison().compared(scope.own(reference_runs[0].changes)) if reference_runs else []
+def _compared_changes(reference: ReferenceBehavior, request: KnownRequest) -> list[Change]:
+    """Return what a request changes without a fault, as far as that is compared."""
+    runs = reference.runs_of([request.name])
+    if not runs:
+        return []
+    scope = reference.scope([request.name])
+    return scope.comparison().comparable(scope.own(runs[0].changes))
 
 
-def _unnamed(reference: ReferenceBehavior, request: KnownRequest) -> list[Change]:
+def _changes_without_write(reference: ReferenceBehavior, request: KnownRequest) -> list[Change]:
     """Return the changes of tables and keys that no committed write names."""
-    written = {name for message in _committed(request) for name in message.writes}
-    stored = [change for change in _changes(reference, request) if change.store in ("table", "redis")]
+    written = {name for message in _committed_calls(request) for name in message.writes}
+    stored = [change for change in _compared_changes(reference, request) if change.store in ("table", "redis")]
     return [change for change in stored if not is_among(change.table, written)]

@@ -1,6 +1,7 @@
-"""Groups the trials that went wrong, the *suspects*, by their likely cause, so that one bug is one finding.
+"""Which trials show the same bug? One bug should be one finding, however many faults bring it out.
 
-In doubt it keeps them apart: a second finding costs a repetition, but a bug that hides in another's is never read.
+A trial that went wrong is a *suspect*, and suspects are grouped by their likely cause. In doubt they stay apart,
+because a second finding costs only a repetition, whereas nobody sees a bug that hides in the finding of another.
 
 A cause has a name, and after a colon the tables, stubs or effects that are wrong. A key of `[expect.accept]` is
 narrower: it covers one kind of symptom for one request, or one link on which a program is stuck.
@@ -15,18 +16,30 @@ narrower: it covers one kind of symptom for one request, or one link on which a 
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
-from itertools import count
 from typing import Any, get_args
 
 import msgspec
 from msgspec.structs import replace
 
 from chaosctl.applications.oracle.judge import Judgement
+from chaosctl.applications.oracle.rules.anomalies import SymptomKind
+from chaosctl.applications.oracle.wording.harm import Harm
 from chaosctl.applications.oracle.wording.remedies import remedy_for
-from chaosctl.applications.oracle.wording.symptoms import Harm, Symptom, SymptomKind
+from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, WarmUp, route_of
 from chaosctl.experiment.values import toml_text
 from chaosctl.services.experiment.validation.effects import MISSING_REASON
+
+_SHARED_CAUSES: dict[SymptomKind, str] = {
+    "lost": "missing",
+    "hangs": "no timeout",
+    "touches others": "touches others",
+    "extra": "extra",
+    "instead": "instead",
+    "differs": "differs",
+    "varies more": "varies more",
+}
+"""These often come from code that requests share, such as a feed or a log. So their cause names no request."""
 
 
 class Cause(msgspec.Struct, frozen=True):
@@ -46,7 +59,9 @@ class Cause(msgspec.Struct, frozen=True):
         """Return the key that accepts this cause. It must name all subjects, so that it hides no new damage."""
         for key in accept:
             name, colon, subjects = key.rpartition(": ")
-            if key == str(self) or (colon and name == self.name and self.subjects <= set(subjects.split(", "))):
+            has_same_name = colon and name == self.name
+            names_all_subjects = self.subjects <= set(subjects.split(", "))
+            if key == str(self) or (has_same_name and names_all_subjects):
                 return key
         return None
 
@@ -69,37 +84,35 @@ class Suspect(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def open_suspect(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]) -> Suspect | None:
-    """Return the first symptom of a trial that is not accepted. One that is must not hide the others."""
-    suspects = (suspect_of(judgement.trial, symptom, warm_up) for symptom in judgement.symptoms)
-    return next((suspect for suspect in suspects if not suspect.key.accepted_as(accept)), None)
+    """Return the trial with its first symptom that is not accepted, so that an accepted one hides no other."""
+    for symptom in judgement.symptoms:
+        suspect = suspect_of(judgement.trial, symptom, warm_up)
+        if not suspect.key.accepted_as(accept):
+            return suspect
+    return None
 
 
 def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
-    """Return a trial that went wrong, with its cause."""
-    crashed = str(trial.fault.get("target", ""))
+    """Return a trial that went wrong, with the cause, the key and the remedy for one of its symptoms."""
+    target = str(trial.fault.get("target", ""))
     request = " and ".join(sorted({route_of(name) for name in trial.requests}))
     subjects = frozenset(symptom.subjects)
-    cause = key = Cause(f"{request}, {symptom.kind}", subjects)
 
-    if warm_up.role_of(crashed) == "server" and symptom.kind in ("harms others", "lost"):
-        why = warm_up.services[crashed].why_it_forgets  # It may then lose anything.
-        cause = Cause(f"lost in a crash of {crashed}", frozenset() if why else subjects)
-        key = replace(cause, name=f"{request}, {cause.name}")
-        symptom = replace(symptom, details=[why, *symptom.details]) if why else symptom
-    elif symptom.kind == "stuck":
-        kind = "resets" if trial.fault.get("burst") else trial.fault.get("kind")
-        what = f"{kind} of {crashed}" if crashed else f"{kind}{_link(trial, warm_up)}"
-        cause = key = Cause(f"stuck after {what}")
-    elif symptom.kind == "scenario fails":  # It has no subjects that could tell two bugs apart.
-        cause = key = Cause(f"{key.name} after a {'race' if trial.race else f'fault{_link(trial, warm_up)}'}")
-    elif symptom.remains:  # An answer allows exactly one ending.
-        cause = key = Cause(f"{request}, undone with {symptom.remains}")
-    elif stall := _stall(trial, symptom):  # Whoever accepts that risk still needs a lock that works.
-        cause = key = Cause(f"{request}, {stall}", subjects)
-    elif symptom.kind == "in doubt":  # One recovery serves all servers.
-        cause = Cause(symptom.kind)
-    elif symptom.kind in _SHARED_CAUSES:
-        cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
+    is_lost_by_server = warm_up.role_of(target) == "server" and symptom.kind in ("harms others", "lost")
+    if is_lost_by_server:
+        if why_it_forgets := warm_up.services[target].why_it_forgets:
+            subjects = frozenset()  # A server that is not durable may lose anything.
+            symptom = replace(symptom, details=[why_it_forgets, *symptom.details])
+        cause = Cause(f"lost in a crash of {target}", subjects)
+        key = Cause(f"{request}, {cause.name}", subjects)
+    elif special := _special_cause(request, trial, symptom, warm_up):
+        cause = key = special
+    else:
+        cause = key = Cause(f"{request}, {symptom.kind}", subjects)
+        if symptom.kind == "in doubt":  # One recovery job serves all requests and servers.
+            cause = Cause(symptom.kind)
+        elif symptom.kind in _SHARED_CAUSES:
+            cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
     return Suspect(
         name=trial.name,
         request=request,
@@ -112,42 +125,58 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
     )
 
 
-_SHARED_CAUSES: dict[SymptomKind, str] = {
-    "lost": "missing",
-    "hangs": "no timeout",
-    "touches others": "touches others",
-    "extra": "extra",
-    "instead": "instead",
-    "differs": "differs",
-    "varies more": "varies more",
-}
-"""These often come from code that requests share, such as a feed or a log. So their cause names no request."""
+def _special_cause(request: str, trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Cause | None:
+    """Return the cause of a symptom whose kind and subjects would not tell two bugs apart, and otherwise None."""
+    if symptom.kind == "stuck":
+        fault = "resets" if trial.fault.get("burst") else trial.fault.get("kind")
+        target = trial.fault.get("target")
+        where = f" of {target}" if target else _link_text(trial, warm_up)
+        return Cause(f"stuck after {fault}{where}")
+    if symptom.kind == "scenario fails":
+        trigger = "race" if trial.race else f"fault{_link_text(trial, warm_up)}"
+        return Cause(f"{request}, scenario fails after a {trigger}")
+    if symptom.leftovers:  # The user's answer must allow exactly this one ending.
+        return Cause(f"{request}, undone with {symptom.leftovers}")
+    # A user who accepts the risk of a long stall still needs a lock that works without one.
+    if symptom.kind == "race" and trial.hold.expired_lock:
+        return Cause(f"{request}, expired lock", frozenset(symptom.subjects))
+    if symptom.kind in ("doubled", "race") and trial.has_stalled_leader:
+        return Cause(f"{request}, stale leader", frozenset(symptom.subjects))
+    return None
 
 
 def _narrowed(cause: Cause, trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Cause:
+    """Return the cause with its `places` and its `worker`, which tell two bugs in the same tables apart."""
     if not (symptom.harm and cause.subjects):
         return cause
-    called = {callee for _caller, callee in warm_up.links}
-    workers = [name for name in _ends(trial) if warm_up.role_of(name) == "worker" and name not in called]
-    # Work is doubled where a repeat is not recognised, whichever program has repeated it.
-    worker = workers[0] if workers and symptom.kind == "lost" else ""
     places = frozenset((line.name, line.trend == "less") for line in symptom.differences)
+    # Doubled work has no worker: its bug lies where the repeat is not recognised, whichever program has sent it.
+    worker = _worker_at_fault(trial, warm_up) if symptom.kind == "lost" else ""
     return replace(cause, places=places, worker=worker)
 
 
-def _ends(trial: Trial) -> list[str]:
-    return [str((trial.fault.get("when") or trial.fault).get(end, "")) for end in ("from", "to")]
+def _worker_at_fault(trial: Trial, warm_up: WarmUp) -> str:
+    """Return the worker whose message the fault has hit, or "". A program that others call does not count."""
+    called = {callee for _caller, callee in warm_up.links}
+    for service in _services_at_fault(trial):
+        if warm_up.role_of(service) == "worker" and service not in called:
+            return service
+    return ""
 
 
-def _stall(trial: Trial, symptom: Symptom) -> str:
-    if symptom.kind == "race" and trial.hold.expired_lock:
-        return "expired lock"
-    return "stale leader" if symptom.kind in ("doubled", "race") and trial.has_stalled_leader else ""
+def _services_at_fault(trial: Trial) -> tuple[str, str]:
+    """Return the two ends of the link that the fault has hit, with "" for one that it does not name."""
+    link = trial.fault.get("when") or trial.fault
+    return str(link.get("from", "")), str(link.get("to", ""))
 
 
-def _link(trial: Trial, warm_up: WarmUp) -> str:
-    ends = sorted(_ends(trial), key=lambda service: (warm_up.role_of(service) in ("server", "stub"), service))
-    return " between {} and {}".format(*ends) if all(ends) else ""
+def _link_text(trial: Trial, warm_up: WarmUp) -> str:
+    """Return " between api and db", with the program first whichever way the message went, or ""."""
+    services = _services_at_fault(trial)
+    if not all(services):
+        return ""
+    first, second = sorted(services, key=lambda name: (warm_up.role_of(name) in ("server", "stub"), name))
+    return f" between {first} and {second}"
 
 
 def keys_of(group: Iterable[Suspect]) -> list[str]:
@@ -155,7 +184,7 @@ def keys_of(group: Iterable[Suspect]) -> list[str]:
     subjects: defaultdict[str, frozenset[str]] = defaultdict(frozenset)
     for suspect in group:
         subjects[suspect.key.name] |= suspect.key.subjects
-    return [str(Cause(*each)) for each in subjects.items()]
+    return [str(Cause(name, subjects[name])) for name in subjects]
 
 
 def accept_line(key: str) -> str:
@@ -169,51 +198,74 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
     for suspect in _blame_resets_first(list(suspects)):
         by_cause[suspect.cause].append(suspect)
 
-    # The widest damage comes first, so that the order of the trials makes no difference.
-    joined: list[list[Suspect]] = []
-    for members in sorted(by_cause.values(), key=lambda each: (-len(each[0].cause.subjects), min(map(rank, each)))):
-        if group := next((group for group in joined if _are_one_bug(group, members)), None):
-            group += members
-        else:
-            joined.append(members)
-
     groups: dict[Cause, list[Suspect]] = {}
-    for group in sorted(joined, key=lambda each: min(map(rank, each))):
-        subjects = frozenset().union(*(suspect.cause.subjects for suspect in group))
+    for group in sorted(_merged(by_cause), key=_worst_rank):
         name = group[0].cause.name
-        causes = (Cause(f"{name} ({number})" if number > 1 else name, subjects) for number in count(1))
-        groups[next(cause for cause in causes if cause not in groups)] = sorted(group, key=_rank_in_group)
+        subjects = frozenset().union(*(suspect.cause.subjects for suspect in group))
+        cause, number = Cause(name, subjects), 1
+        while cause in groups:
+            number += 1
+            cause = Cause(f"{name} ({number})", subjects)
+        groups[cause] = sorted(group, key=_rank_in_group)
+    return groups
+
+
+def _merged(by_cause: dict[Cause, list[Suspect]]) -> list[list[Suspect]]:
+    """Return the groups after each has joined one with wider damage, if both are probably the same bug."""
+    # The widest damage comes first, so that the order of the trials makes no difference.
+    widest_first = sorted(by_cause, key=lambda cause: (-len(cause.subjects), _worst_rank(by_cause[cause])))
+    groups: list[list[Suspect]] = []
+    for cause in widest_first:
+        for group in groups:
+            if _are_one_bug(group, by_cause[cause]):
+                group.extend(by_cause[cause])
+                break
+        else:
+            groups.append(by_cause[cause])
     return groups
 
 
 def _are_one_bug(group: list[Suspect], others: list[Suspect]) -> bool:
-    """Return whether the others, which have one cause, show a part of the damage of each in the group.
-
-    A cause that shows in several requests stays alone: that is a bug in code of its own.
-    """
-    first, cause = group[0].cause, others[0].cause
-    if (first.name, first.worker) != (cause.name, cause.worker) or len({each.request for each in group + others}) > 1:
+    """Return whether the others, which have one cause, show a part of the damage of each suspect in the group."""
+    widest, cause = group[0].cause, others[0].cause
+    if widest.name != cause.name or widest.worker != cause.worker:
         return False
+    requests = {suspect.request for suspect in group + others}
+    if len(requests) > 1:
+        return False  # A cause that shows in several requests is a bug of its own, in code that they share.
     if others[0].symptom.kind == "half done":
-        return True
-    return all(
-        cause.subjects <= wider.subjects and (cause.places & wider.places or not (cause.places and wider.places))
-        for wider in {each.cause for each in group}
+        return True  # The request is not atomic, wherever it breaks.
+    return all(_is_part_of(cause, suspect.cause) for suspect in group)
+
+
+def _is_part_of(cause: Cause, wider: Cause) -> bool:
+    is_elsewhere = cause.places and wider.places and cause.places.isdisjoint(wider.places)
+    return cause.subjects <= wider.subjects and not is_elsewhere
+
+
+def _rank(suspect: Suspect) -> tuple[object, ...]:
+    """Return a key that sorts proven before doubtful, then the worse harm first, and then the wider damage."""
+    symptom = suspect.symptom
+    worst_first = get_args(SymptomKind)
+    kind_by_harm = "half done" if symptom.harm is Harm.NOT_ATOMIC else symptom.kind
+    return (
+        bool(symptom.doubt),
+        worst_first.index(kind_by_harm),
+        worst_first.index(symptom.kind),
+        -len(symptom.subjects),
+        suspect.fault.get("kind") == "half-open",
+        suspect.name,  # This only makes the order stable.
     )
 
 
-def rank(suspect: Suspect) -> tuple[object, ...]:
-    """Sort proven before doubtful, then by the harm, then by more subjects. The name makes the order stable."""
-    symptom = suspect.symptom
-    kinds = "half done" if symptom.harm is Harm.NOT_ATOMIC else symptom.kind, symptom.kind
-    severity = tuple(map(get_args(SymptomKind).index, kinds))
-    return bool(symptom.doubt), severity, -len(symptom.subjects), suspect.fault.get("kind") == "half-open", suspect.name
+def _worst_rank(group: list[Suspect]) -> tuple[object, ...]:
+    return min(_rank(suspect) for suspect in group)
 
 
 def _rank_in_group(suspect: Suspect) -> tuple[object, ...]:
-    """If a failover alone shows the bug, an added race only makes it harder to understand."""
+    """Return a key that puts a failover with an added race last, because a plain one is easier to understand."""
     is_combined = "race" in suspect.fault and suspect.fault.get("until") == "takeover"
-    return bool(suspect.symptom.doubt), is_combined, rank(suspect)
+    return bool(suspect.symptom.doubt), is_combined, _rank(suspect)
 
 
 def _blame_resets_first(suspects: Sequence[Suspect]) -> list[Suspect]:

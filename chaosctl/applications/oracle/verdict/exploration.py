@@ -1,7 +1,7 @@
-"""The verdict on a search, from its plan and the recordings of its runs.
+"""Does a search pass? The verdict follows from its plan and from the recordings of its runs.
 
 A pass needs more than the lack of findings. There must also be no *gap*: something that should have been tested and was
-not, such as a trial for which no time was left.
+not, such as a trial for which no time was left. `_decide` has the rule.
 """
 
 from collections import Counter, defaultdict
@@ -26,8 +26,8 @@ from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.liveness import decide_overdue
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
-from chaosctl.applications.oracle.judge import Judgement, judge_trials
-from chaosctl.applications.oracle.verdict.accounting import Account
+from chaosctl.applications.oracle.judge import JudgedRun, Judgement, judge_trials
+from chaosctl.applications.oracle.verdict.accounting import WriteCoverage
 from chaosctl.applications.oracle.verdict.findings import count_endings, findings_of
 from chaosctl.applications.oracle.wording.differences import names_text
 from chaosctl.applications.oracle.wording.holds import not_outlasted
@@ -35,37 +35,48 @@ from chaosctl.applications.oracle.wording.places import with_places
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks, untested_failovers
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding, Search, SearchRun, TriedRequest
 from chaosctl.applications.records.trials import KnownRequest, Trial, WarmUp, route_of
-from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.support.errors import ExitCode
 
 NEVER_TESTED = "Two faults in one request, faults during a recovery, and load."
 
 GAPS_OF_PLAIN_RUNS = ("not-started/", "no-effect/", "incomplete", BUSY_MACHINE)
-"""Prefixes of gaps that any other run would report. In a search, the plan decides which missed trials matter."""
+"""Prefixes of gaps that any other run would report. In a search, the plan decides which faults had to be injected."""
 
 
 def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectTable) -> ApplicationExploration:
     """Return the verdict. `runs` are those of `search.runs`, and the first has the folder of the search."""
     judged = [judge_trials(run.recording, expect.ignore) for run in runs]
-    search, counted = _counting(search, runs, judged)
+    search, counted = _with_counted_trials(search, runs, judged)
     findings, accepted = findings_of(search, judged, expect.accept)
-    searching = _searching(search)
-    judgements = list(chain.from_iterable(counted[number] for number in searching))
-    warm_up = judged[searching[0]][0].warm_up
-    requests = _tried_requests(search, warm_up, judgements)
+
+    # The repetitions only confirm findings. All that follows is about the trials of the plan.
+    plan_runs = _runs_of_plan(search)
+    judgements = list(chain.from_iterable(counted[number] for number in plan_runs))
+    trials = [judgement.trial for judgement in judgements]
+    warm_up = judged[plan_runs[0]].reference.warm_up
+    requests = _tried_requests(search, warm_up, trials)
     tested = [warm_up.request(request.name) for request in requests]
 
-    account = Account(expect.ignore)
-    gaps = [*_reasons(runs, UnlabelledTraffic), *_missing_trials(search, judgements), *warm_up.gaps]
-    gaps += _missed_trials(search, judgements)
-    for number in searching:
-        account.add(judged[number][0], [each.name for each in requests], [each.trial for each in counted[number]])
-        gaps += _gaps_of_run(runs[number]) if counted[number] else ()
-    gaps = list(dict.fromkeys([*gaps, *account.gaps]))
-    notes = [*search.notes, *warm_up.notes, *account.notes, *_reasons(runs, UnreadTraffic, CallRefused, OutsideTraffic)]
-    trials = [each.trial for each in judgements]
-    notes += [*_timers_not_outlasted(judgements), *untested_failovers(trials, warm_up)]
+    coverage = WriteCoverage(expect.ignore)
+    gaps = [*_reasons(runs, UnlabelledTraffic), *_trials_not_run(search, trials), *warm_up.gaps]
+    gaps += _trials_not_injected(search, trials)
+    gaps += _read_errors(trials)
+    for number in plan_runs:
+        trials_of_run = [judgement.trial for judgement in counted[number]]
+        coverage.add(judged[number].reference, [request.name for request in requests], trials_of_run)
+        if trials_of_run:
+            gaps += _gaps_of_run(runs[number])
+    gaps = list(dict.fromkeys([*gaps, *coverage.gaps]))
+    notes = [
+        *search.notes,
+        *warm_up.notes,
+        *coverage.notes,
+        *_reasons(runs, UnreadTraffic, CallRefused, OutsideTraffic),
+        *_timers_not_outlasted(judgements),
+        *untested_failovers(trials, warm_up),
+    ]
+
     tried, not_tried = _count_tried(trials), _not_tried(search, trials)
     verdict, why = _decide(findings, _checks_of_search(search, runs, judged), gaps, tried, accepted.total())
     exit_code = exit_code_for(Verdict(verdict), Verdict(expect.verdict))
@@ -85,10 +96,15 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
         endings=count_endings(judgements, warm_up, expect.accept),
         findings=_with_places(findings, search, runs),
         accepted=list(_accepted_lines(expect.accept, accepted)),
-        remarks=[*_half_done(judgements), *search.remarks, *takeover_remarks(trials, warm_up), *_remarks(judgements)],
+        remarks=[
+            *_half_done_remarks(judgements),
+            *search.remarks,
+            *takeover_remarks(trials, warm_up),
+            *_remarks(judgements),
+        ],
         gaps=gaps,
-        not_tested=[*_not_raced(search, tested, judgements), *dict.fromkeys(notes), NEVER_TESTED],
-        not_compared=account.not_compared(),
+        not_tested=[*_not_raced(search, tested, trials), *dict.fromkeys(notes), NEVER_TESTED],
+        not_compared=coverage.not_compared(),
         workers=search.workers,
         first_finding_s=search.first_suspect_s if findings else None,
         search_s=search.search_s,
@@ -97,7 +113,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
 
 
 def counted_trials(entry: SearchRun, run: StoredRun, warm_up: WarmUp, recorded: list[Judgement]) -> list[Judgement]:
-    """Return the trials of a run that need not run again. A run that was cut short keeps them too.
+    """Return the trials of a run that need not run again, even if the run was cut short.
 
     But only the end of a run reports a server that no program has used. If the warm-up had such a server, a run that
     was cut short must not add to a pass, and keeps only what it has found.
@@ -110,22 +126,23 @@ def counted_trials(entry: SearchRun, run: StoredRun, warm_up: WarmUp, recorded: 
 
 
 def _has_finished(run: StoredRun) -> bool:
-    """The first run has the verdict of its search even if it was killed, but no checks then."""
+    """Return whether a run came to its end. The first run gets the search's verdict even if not, but no checks."""
     return run.recording.complete and bool(run.verdict and run.verdict.checks)
 
 
-def _counting(
-    search: Search, runs: Sequence[StoredRun], judged: list[tuple[ReferenceBehavior, list[Judgement]]]
+def _with_counted_trials(
+    search: Search, runs: Sequence[StoredRun], judged: list[JudgedRun]
 ) -> tuple[Search, list[list[Judgement]]]:
-    """Return the search with only the trials that count, and those of each run."""
-    entries, counted = [], []
-    for entry, run, (judge, recorded) in zip(search.runs, runs, judged, strict=True):
-        counted.append(counted_trials(entry, run, judge.warm_up, recorded))
-        entries.append(replace(entry, trials=[each.trial.name for each in counted[-1]]))
-    return replace(search, runs=entries), counted
+    """Return the search with only the trials that count, and their judgements for each run."""
+    entries, counted_by_run = [], []
+    for entry, run, (reference, recorded) in zip(search.runs, runs, judged, strict=True):
+        counted = counted_trials(entry, run, reference.warm_up, recorded)
+        counted_by_run.append(counted)
+        entries.append(replace(entry, trials=[judgement.trial.name for judgement in counted]))
+    return replace(search, runs=entries), counted_by_run
 
 
-def _searching(search: Search) -> list[int]:
+def _runs_of_plan(search: Search) -> list[int]:
     """Return the numbers of the runs that have trials of the plan. If none has, the last shows the warm-up."""
     numbers = [number for number, run in enumerate(search.runs) if run.trials and not run.repeats]
     return numbers or [len(search.runs) - 1]
@@ -139,6 +156,7 @@ def _with_places(findings: list[Finding], search: Search, runs: Sequence[StoredR
 def _decide(
     findings: list[Finding], checks: list[CheckResult], gaps: list[str], tried: int, accepted: int
 ) -> tuple[Literal["pass", "fail", "unknown"], str]:
+    """Return the verdict with its reason: "fail" for a proven bug, "unknown" for a doubt or a gap, or else "pass"."""
     if findings and findings[0].verdict == "fail":
         return "fail", findings[0].title + (f" There are {len(findings)} findings." if len(findings) > 1 else "")
     if failed := [check.why for check in checks if check.result is Verdict.FAIL]:
@@ -151,13 +169,12 @@ def _decide(
     return "pass", f"All {count_text(tried, 'trial')} ended as without a fault, or were undone{exception}."
 
 
-def _checks_of_search(
-    search: Search, runs: Sequence[StoredRun], judged: list[tuple[ReferenceBehavior, list[Judgement]]]
-) -> list[CheckResult]:
+def _checks_of_search(search: Search, runs: Sequence[StoredRun], judged: list[JudgedRun]) -> list[CheckResult]:
+    """Return the results of the checks that every run has, such as `progress`, for the runs of the plan."""
     checks: list[CheckResult] = []
-    for entry, run, (_judge, recorded) in zip(search.runs, runs, judged, strict=True):
+    for entry, run, judged_run in zip(search.runs, runs, judged, strict=True):
         if entry.trials and not (entry.repeats or entry.is_disturbed):
-            checks += _other_checks(run, recorded)
+            checks += _other_checks(run, judged_run.judgements)
     return checks
 
 
@@ -172,7 +189,7 @@ def _other_checks(run: StoredRun, judgements: list[Judgement]) -> Iterator[Check
 
 
 def _checks_of(run: StoredRun) -> dict[str, CheckResult]:
-    """A run that was cut short may end in the middle of a fault. Only an outage that it has examined counts then."""
+    """Return the checks of a run. One that was cut short may end within a fault, so only an examined outage counts."""
     if run.verdict and _has_finished(run):
         return dict(run.verdict.checks)
     outage = find_outage(run.recording)
@@ -185,17 +202,19 @@ def _reasons(runs: Sequence[StoredRun], *types: type[UnlabelledTraffic | Traffic
 
 def _accepted_lines(accept: Mapping[str, str], counts: Counter[str]) -> Iterator[str]:
     for key, reason in accept.items():
-        yield f"{key} ({count_text(counts[key], 'trial') if counts[key] else 'no trial showed it'}): {reason}"
+        how_often = count_text(counts[key], "trial") if counts[key] else "no trial showed it"
+        yield f"{key} ({how_often}): {reason}"
 
 
-def _half_done(judgements: Iterable[Judgement]) -> Iterator[str]:
+def _half_done_remarks(judgements: Iterable[Judgement]) -> Iterator[str]:
     """Yield one remark per route, about the trial in which most was missing before the retry."""
     by_route = defaultdict(list)
     for each in judgements:
         if each.half_done:
             by_route[route_of(each.trial.requests[0])].append((each.trial.name, each.half_done))
     for route, trials in sorted(by_route.items()):
-        name, (changed, lacking) = max(sorted(trials), key=lambda pair: len(pair[1].lacking))
+        most_lacking = max(len(work.lacking) for _name, work in trials)
+        name, (changed, lacking) = min((name, work) for name, work in trials if len(work.lacking) == most_lacking)
         yield (
             f"{route} is not atomic. A failed attempt changed {names_text(changed)}, but did not finish its work in "
             f"{names_text(lacking)}. The data was right after the client's retry, which a user may never send. "
@@ -204,6 +223,7 @@ def _half_done(judgements: Iterable[Judgement]) -> Iterator[str]:
 
 
 def _remarks(judgements: Iterable[Judgement]) -> list[str]:
+    """Return each remark once, after the requests whose trials had it."""
     requests: defaultdict[str, set[str]] = defaultdict(set)
     for judgement in judgements:
         for remark in judgement.remarks:
@@ -219,81 +239,111 @@ def _count_tried(trials: list[Trial]) -> int:
 
 
 def _timers_not_outlasted(judgements: list[Judgement]) -> Iterator[str]:
-    return filter(None, (not_outlasted(each.trial) for each in judgements if not each.symptom))
+    for judgement in judgements:
+        note = not_outlasted(judgement.trial)
+        if note and not judgement.symptom:
+            yield note
 
 
 def _not_tried(search: Search, trials: list[Trial]) -> dict[str, list[str]]:
     """Return the rest of the plan by the reason, without the races whose fallback has taken their place."""
     planned = {entry.name for entry in search.plan}
-    ran = {trial.name: trial for trial in trials if not trial.is_follow_up}
-    names = defaultdict(list)
+    by_name = _by_name(trial for trial in trials if not trial.is_follow_up)
+    names_by_reason = defaultdict(list)
     for entry in search.plan:
-        if (trial := ran.get(entry.name)) is None:
-            names[_why_left(search)].append(entry.name)
-        elif trial.not_injected_reason and not (
-            trial.injection.is_serialized and entry.fallback and entry.fallback.name in planned
-        ):
-            names[f"did not happen: {trial.not_injected_reason}"].append(entry.name)
-    return dict(names)
+        trial = by_name.get(entry.name)
+        if trial is None:
+            names_by_reason[_why_not_run(search)].append(entry.name)
+            continue
+        is_replaced = trial.injection.is_serialized and entry.fallback and entry.fallback.name in planned
+        if trial.not_injected_reason and not is_replaced:
+            names_by_reason[f"did not happen: {trial.not_injected_reason}"].append(entry.name)
+    return dict(names_by_reason)
 
 
-def _why_left(search: Search) -> str:
+def _by_name(trials: Iterable[Trial]) -> dict[str, Trial]:
+    """Return the last trial of each name."""
+    return {trial.name: trial for trial in trials}
+
+
+def _why_not_run(search: Search) -> str:
     return f"did not run, because {search.why_stopped or 'instances of the application were lost'}"
 
 
-def _tried_requests(search: Search, warm_up: WarmUp, judgements: list[Judgement]) -> list[TriedRequest]:
+def _tried_requests(search: Search, warm_up: WarmUp, trials: list[Trial]) -> list[TriedRequest]:
+    """Return for each request of the plan how many faults and races it got, and how many trials are left."""
     rows = {request.name: TriedRequest(name=request.name) for request in warm_up.requests}
-    trials = {each.trial.name: each.trial for each in judgements}
+    by_name = _by_name(trials)
     planned = set()
     for entry in search.plan:
-        for name in rows.keys() & {str(entry.fault.get(key)) for key in ("request", "with")}:
-            planned.add(name)
-            if (trial := trials.get(entry.name)) is None:
-                rows[name].left += 1
-            elif not trial.not_injected_reason:
-                rows[name].races += bool(trial.race)
-                rows[name].faults += not trial.race
+        trial = by_name.get(entry.name)
+        requests = rows.keys() & {str(entry.fault.get("request")), str(entry.fault.get("with"))}
+        planned |= requests
+        for request in requests:
+            if trial is None:
+                rows[request].left += 1
+            elif trial.not_injected_reason:
+                continue
+            elif trial.race:
+                rows[request].races += 1
+            else:
+                rows[request].faults += 1
     return [row for name, row in rows.items() if name in planned]
 
 
-def _missing_trials(search: Search, judgements: list[Judgement]) -> Iterator[str]:
-    trials = {each.trial.name: each.trial for each in judgements}
-    if left := sum(entry.name not in trials for entry in search.plan):
-        yield f"{count_text(left, 'trial')} {_why_left(search)}."
+def _trials_not_run(search: Search, trials: list[Trial]) -> Iterator[str]:
+    """Yield a gap if a part of the plan is left, or if nothing at all was tested."""
+    by_name = _by_name(trials)
+    left_count = sum(entry.name not in by_name for entry in search.plan)
+    if left_count:
+        yield f"{count_text(left_count, 'trial')} {_why_not_run(search)}."
     elif not (search.plan or search.why_stopped):
         yield "No trial was planned: chaosctl saw no request that changes data. Add such a request to the scenario."
-    elif all(trial.not_injected_reason for trial in trials.values()):
+    elif all(trial.not_injected_reason for trial in by_name.values()):
         yield "No trial was run."
 
 
-def _missed_trials(search: Search, judgements: list[Judgement]) -> Iterator[str]:
-    trials = {each.trial.name: each.trial for each in judgements}
-    ran = [(entry, trials[entry.name]) for entry in search.plan if entry.name in trials]
-    covered = {
-        entry.covers for entry, trial in ran if not trial.not_injected_reason or trial.injection.is_serialized
-    } | {""}
-    for entry, trial in ran:
+def _trials_not_injected(search: Search, trials: list[Trial]) -> Iterator[str]:
+    """Yield a gap for each thing that trials of the plan should cover, if none of those trials was injected."""
+    by_name = _by_name(trials)
+    required = [(entry, by_name[entry.name]) for entry in search.plan if entry.covers and entry.name in by_name]
+    covered = set()
+    for entry, trial in required:
+        if not trial.not_injected_reason or trial.injection.is_serialized:  # The program itself prevents that race.
+            covered.add(entry.covers)
+    for entry, trial in required:
         if entry.covers not in covered:
             covered.add(entry.covers)  # One sentence is enough for all its trials.
             yield f"A trial did not happen: {entry.name}. The reason: {trial.not_injected_reason}."
-    yield from dict.fromkeys(
-        f"The changes could not be read: {each.observation.read_error}"
-        for each in trials.values()
-        if each.observation.read_error
-    )
+
+
+def _read_errors(trials: list[Trial]) -> Iterator[str]:
+    for trial in _by_name(trials).values():
+        if trial.observation.read_error:
+            yield f"The changes could not be read: {trial.observation.read_error}"
 
 
 def _gaps_of_run(run: StoredRun) -> Iterator[str]:
     return (gap.text for gap in coverage_gaps(run.recording) if not gap.cause.startswith(GAPS_OF_PLAIN_RUNS))
 
 
-def _not_raced(search: Search, tested: list[KnownRequest], judgements: list[Judgement]) -> Iterator[str]:
-    why_by_pair = {(request.name, other): why for request in tested for other, why in request.neighbours.items() if why}
-    races = [each.trial for each in judgements if each.trial.race]
-    raced = {frozenset(trial.requests) for trial in races if not trial.not_injected_reason}
+def _not_raced(search: Search, tested: list[KnownRequest], trials: list[Trial]) -> Iterator[str]:
+    """Yield each pair of requests for which no race could be planned, or for which none was injected."""
+    why_by_pair = {}
+    for request in tested:
+        for other, why in request.neighbours.items():
+            if why:
+                why_by_pair[request.name, other] = why
+
+    races = [trial for trial in trials if trial.race]
+    settled_pairs = {frozenset(trial.requests) for trial in races if not trial.not_injected_reason}
     for trial in races:
-        if frozenset(trial.requests) not in raced and not search.why_stopped:
-            raced.add(frozenset(trial.requests))
-            why_by_pair[trial.requests[0], trial.requests[1]] = trial.not_injected_reason
+        pair = frozenset(trial.requests)
+        if pair not in settled_pairs and not search.why_stopped:  # A search that goes on may still race them.
+            settled_pairs.add(pair)
+            first, second = trial.requests
+            why_by_pair[first, second] = trial.not_injected_reason
+
     for (first, second), why in why_by_pair.items():
-        yield f"{first} could not be raced with {'itself' if first == second else second}: {why}."
+        rival = "itself" if first == second else second
+        yield f"{first} could not be raced with {rival}: {why}."

@@ -1,9 +1,10 @@
-"""Turns the suspects of a search into findings. One of each cause was repeated on new servers.
+"""Which suspects of a search become findings? The search has repeated one of each cause on new servers.
 
-accepted        `[expect.accept]` has its key. It is only counted.
-confirmed       it went wrong again. It is a *finding* with a regression test.
-unconfirmed     a finding without a test, whose verdict is "unknown" unless the first trial proves the bug
-a question      a finding whose verdict is "unknown". A repetition could not answer it.
+a suspect that is    becomes
+accepted             only a count, because `[expect.accept]` has its key
+confirmed            a *finding* with a regression test, because it went wrong again
+unconfirmed          a finding without a test, whose verdict is "unknown" unless the first trial proves the bug
+a question           a finding whose verdict is "unknown", because no repetition could answer it
 """
 
 from collections import Counter
@@ -11,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.judge import Judgement
+from chaosctl.applications.oracle.judge import JudgedRun, Judgement
 from chaosctl.applications.oracle.verdict.causes import (
     Cause,
     Suspect,
@@ -23,7 +24,6 @@ from chaosctl.applications.oracle.verdict.causes import (
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.exploration import Finding, Search
 from chaosctl.applications.records.trials import WarmUp
-from chaosctl.applications.reference.behavior import ReferenceBehavior
 
 MAX_ROWS = 12
 
@@ -32,77 +32,107 @@ _Repeated = Mapping[str, Suspect | None]
 
 
 def findings_of(
-    search: Search, judged: Sequence[tuple[ReferenceBehavior, list[Judgement]]], accept: Collection[str]
+    search: Search, judged: Sequence[JudgedRun], accept: Collection[str]
 ) -> tuple[list[Finding], Counter[str]]:
     """Return the findings, the worst first, and the number of trials for each key of `accept`."""
-    suspects: list[Suspect] = []
-    repeated: dict[str, Suspect | None] = {}
-    for number, (judge, judgements) in enumerate(judged):
-        counted = search.runs[number].trials
-        for position, judgement in enumerate(judgements):
-            if counted is not None and judgement.trial.name not in counted:
-                continue
-            trial, suspect = judgement.trial, _suspect(judgement, judge, accept)
-            suspect = suspect and replace(suspect, run=number, position=position)
-            if not search.runs[number].repeats:
-                suspects += filter(None, [suspect])
-            elif not trial.not_injected_reason:
-                repeated[trial.name] = suspect or repeated.get(trial.name)
-
-    shown = list(_after_repetitions(suspects, repeated))
-    accepted = Counter(key for suspect in shown if (key := suspect.key.accepted_as(accept)))
-    groups = group_by_cause(suspect for suspect in shown if not suspect.key.accepted_as(accept))
-    findings = [_finding(cause, group, repeated, search) for cause, group in groups.items()]
+    suspects, repeated = _suspects_and_repetitions(search, judged, accept)
+    accepted: Counter[str] = Counter()
+    not_accepted = []
+    for suspect in _after_repetitions(suspects, repeated):
+        if key := suspect.key.accepted_as(accept):
+            accepted[key] += 1
+        else:
+            not_accepted.append(suspect)
+    findings = [_finding(cause, group, repeated, search) for cause, group in group_by_cause(not_accepted).items()]
     return sorted(findings, key=lambda finding: finding.verdict != "fail"), accepted
 
 
 def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Collection[str]) -> dict[str, int]:
     """Return how many trials were done, undone or neither. An abort is "unclear" until the user has answered."""
+    by_name = {}
+    for judgement in judgements:
+        # A failover has two records with one name, and counts once. Its follow-up decides unless that is simply done.
+        is_uneventful_follow_up = judgement.trial.is_follow_up and judgement.ending == "done"
+        if judgement.ending and not is_uneventful_follow_up:
+            by_name[judgement.trial.name] = judgement
+
     counts = Counter(done=0, undone=0, neither=0)
-    # A failover has two records, and counts once. Its follow-up decides if that was not simply done.
-    telling = [each for each in judgements if each.ending and not (each.trial.is_follow_up and each.ending == "done")]
-    for each in {each.trial.name: each for each in telling}.values():
-        is_answered = each.ending == "unclear" and not open_suspect(each, warm_up, accept)
-        counts["undone" if is_answered else each.ending] += 1
+    for judgement in by_name.values():
+        is_answered = judgement.ending == "unclear" and not open_suspect(judgement, warm_up, accept)
+        counts["undone" if is_answered else judgement.ending] += 1
     return dict(counts)
 
 
-def _suspect(judgement: Judgement, judge: ReferenceBehavior, accept: Collection[str]) -> Suspect | None:
-    """Return the symptom that is open, or else the first that is accepted."""
-    first = suspect_of(judgement.trial, judgement.symptom, judge.warm_up) if judgement.symptom else None
-    return open_suspect(judgement, judge.warm_up, accept) or first
+def _suspects_and_repetitions(
+    search: Search, judged: Sequence[JudgedRun], accept: Collection[str]
+) -> tuple[list[Suspect], _Repeated]:
+    suspects = []
+    repeated: dict[str, Suspect | None] = {}
+    for number, (reference, judgements) in enumerate(judged):
+        run = search.runs[number]
+        for position, judgement in enumerate(judgements):
+            trial = judgement.trial
+            if run.trials is not None and trial.name not in run.trials:
+                continue
+            suspect = _suspect(judgement, reference.warm_up, accept)
+            if suspect:
+                suspect = replace(suspect, run=number, position=position)
+            if run.repeats:
+                if not trial.not_injected_reason:
+                    repeated[trial.name] = suspect or repeated.get(trial.name)
+            elif suspect:
+                suspects.append(suspect)
+    return suspects, repeated
+
+
+def _suspect(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]) -> Suspect | None:
+    """Return the trial with its first symptom that is not accepted, or else with its first of all."""
+    if judgement.symptom is None:
+        return None
+    return open_suspect(judgement, warm_up, accept) or suspect_of(judgement.trial, judgement.symptom, warm_up)
 
 
 def _after_repetitions(suspects: list[Suspect], repeated: _Repeated) -> Iterator[Suspect]:
-    """A repetition gets the whole wait, so it shows best what is wrong. Trials that got less follow it."""
+    """Yield the suspects as their repetitions correct them. A repetition gets the whole wait, so it knows best."""
     names = {suspect.name for suspect in suspects}
-    only_again = [again for again in filter(None, repeated.values()) if again.name not in names]
-    for group in group_by_cause(suspects + only_again).values():
-        again = next(filter(None, (repeated.get(suspect.name) for suspect in group)), None)
-        if again is None:
+    wrong_again = {name: suspect for name, suspect in repeated.items() if suspect}
+    only_in_repetition = [suspect for name, suspect in wrong_again.items() if name not in names]
+    for group in group_by_cause(suspects + only_in_repetition).values():
+        repetitions = [wrong_again[suspect.name] for suspect in group if suspect.name in wrong_again]
+        if repetitions:
+            yield from _corrected(group, repetitions[0])
+        else:
             yield from group
-            continue
-        for suspect in group:
-            is_same = again.cause.name == suspect.cause.name
-            if suspect.name == again.name:
-                is_known = is_same and again.cause.subjects <= suspect.cause.subjects
-                yield replace(again, cause=suspect.cause) if is_known and len(group) > 1 else again
-            elif is_same or not suspect.is_cut_short:
-                yield suspect
+
+
+def _corrected(group: list[Suspect], repetition: Suspect) -> Iterator[Suspect]:
+    """Yield a group with the repetition in place of its original.
+
+    If the repetition shows another cause, the trials whose wait was cut short were probably misjudged, and are dropped.
+    """
+    for suspect in group:
+        has_same_cause = repetition.cause.name == suspect.cause.name
+        if suspect.name == repetition.name:
+            shows_nothing_new = has_same_cause and repetition.cause.subjects <= suspect.cause.subjects
+            stays_in_group = shows_nothing_new and len(group) > 1
+            yield replace(repetition, cause=suspect.cause) if stays_in_group else repetition
+        elif has_same_cause or not suspect.is_cut_short:
+            yield suspect
 
 
 def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Search) -> Finding:
+    """Return the finding for one cause. It fails the search only if it is confirmed and its symptom has no doubt."""
     confirmed = [suspect for suspect in group if repeated.get(suspect.name)]
     first = (confirmed or group)[0]
     symptom = first.symptom
-    is_proven = confirmed or _is_evident(symptom, search)
+    is_proven = confirmed or _needs_no_repetition(symptom, search)
     return Finding(
         title=symptom.title,
         verdict="fail" if is_proven and not symptom.doubt else "unknown",
         cause=str(cause),
         keys=keys_of(group),
         question=symptom.doubt if symptom.is_question else "",
-        requests=sorted({str(each.fault[key]) for each in group for key in ("request", "with") if key in each.fault}),
+        requests=_requests_of(group),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
         details=[*symptom.details, *_doubts(first, group, repeated, search)],
         subjects=symptom.subjects,
@@ -114,7 +144,7 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
     )
 
 
-def _is_evident(symptom: Symptom, search: Search) -> bool:
+def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
     """Return whether a symptom needs no repetition: a program that only a restart repairs has a bug."""
     if search.shared_file and search.workers > 1:  # Another instance may have blocked it.
         return False
@@ -122,9 +152,11 @@ def _is_evident(symptom: Symptom, search: Search) -> bool:
 
 
 def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: Search) -> Iterator[str]:
+    """Yield the sentences that say why a finding is not certain."""
     if first.symptom.is_question:
         return
-    yield from filter(None, [first.symptom.doubt])
+    if first.symptom.doubt:
+        yield first.symptom.doubt
     if not any(suspect.name in repeated for suspect in group):
         why = search.why_not_repeated or "its message did not come, or it was no suspect during the search"
         yield f"It was not repeated on new servers: {why.removesuffix('.')}."
@@ -132,9 +164,23 @@ def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: S
         yield "It did not happen again on new servers, so it needs an earlier fault or a rare order."
 
 
+def _requests_of(group: list[Suspect]) -> list[str]:
+    requests: set[str] = set()
+    for suspect in group:
+        requests.update(str(suspect.fault[key]) for key in ("request", "with") if key in suspect.fault)
+    return sorted(requests)
+
+
 def _rows(suspect: Suspect) -> list[tuple[str, str, str]]:
+    """Return the table of differences with its heading, or nothing if the title already lists the leftovers."""
     symptom = suspect.symptom
-    when = "in the race" if "race" in suspect.fault else "with the fault"
-    heading = "", "afterwards" if symptom.kind == "stays wrong" else when, symptom.reference.lower()
-    rows = [(each.name, each.found, each.usual) for each in symptom.differences[:MAX_ROWS]]
-    return [heading, *rows] if rows and not symptom.remains else []
+    if symptom.leftovers or not symptom.differences:
+        return []
+    if symptom.kind == "stays wrong":
+        when = "afterwards"
+    elif "race" in suspect.fault:
+        when = "in the race"
+    else:
+        when = "with the fault"
+    heading = "", when, symptom.compared_with.lower()
+    return [heading, *((line.name, line.actual, line.expected) for line in symptom.differences[:MAX_ROWS])]

@@ -1,4 +1,10 @@
-"""Words a mismatch, as the lines of a table that shows a trial beside a reference run."""
+"""How does a report show a mismatch? As the lines of a table, each of which can also be a sentence.
+
+                    with the fault    without a fault
+    totals.votes    +2 (5 -> 7)       +1 (1 -> 2)         "totals.votes rose by 2. Without a fault, it rises by 1."
+
+Nothing is decided here. The mismatch comes from `rules/invariants.py`, mostly from `changes_match_an_ending`.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -7,9 +13,17 @@ from zlib import crc32
 
 import msgspec
 
-from chaosctl.applications.oracle.rules.endings import Case
+from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.records.trials import TIME, Change, Moment, Store
-from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kind_of
+from chaosctl.applications.reference.comparison import (
+    ABSENT,
+    Comparison,
+    Mismatch,
+    by_kind,
+    kind_of,
+    kinds_of,
+    tables_of,
+)
 from chaosctl.applications.reference.projections import Step, step_s
 from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK, ENTRIES, ROW_REFERENCE, TOLERANCE_S, WORD
 from chaosctl.support.text import plural, shorten
@@ -17,8 +31,12 @@ from chaosctl.support.text import plural, shorten
 MAX_SHOWN_CHARS = 70
 MAX_NAMES = 3
 
+_NOUNS = {"table": "row", "redis": "key", "effect": "ID", "call": "call", "mail": "mail"}
+_VERBS = {"new": ("gained", "gains"), "changed": ("changed in", "changes in"), "gone": ("lost", "loses")}
+"""In the past tense for the trial, and in the present tense for the reference run."""
+
 Trend = Literal["less", "more", "other"]
-"""Whether a trial has less of the usual work than a reference run, more of it, or something else."""
+"""Whether a trial has less of the expected work, more of it, or something else."""
 
 
 class Difference(msgspec.Struct, frozen=True):
@@ -27,150 +45,223 @@ class Difference(msgspec.Struct, frozen=True):
     table: str
     name: str
     """Such as `stock.count`, or `orders, new rows`."""
-    found: str
-    usual: str
+    actual: str
+    expected: str
     sentence: str
-    """With `{}` for the words that introduce the reference run."""
+    """With `{}` for the ending that was compared, such as "Without a fault"."""
     trend: Trend = "other"
 
 
-def differences_of(mismatch: Mismatch, usual: Sequence[Change], case: Case) -> list[Difference]:
-    """Return the lines, the most telling first. `usual` are all changes of the reference run."""
-    comparison = case.comparison
-    surplus, missing, totals = by_kind(mismatch.surplus), by_kind(mismatch.missing), by_kind(usual)
-    tables = case.in_order(change.table for change in mismatch.changes)
-    found = by_kind(comparison.compared(case.found) if any(usual is fit.usual for fit in case.fits) else [])
+def differences_of(mismatch: Mismatch, expected: Sequence[Change], analysis: TrialAnalysis) -> list[Difference]:
+    """Return the lines, the most important first. `expected` has all changes of the ending that was compared."""
+    comparison = analysis.comparison
+    surplus, missing, all_expected = by_kind(mismatch.surplus), by_kind(mismatch.missing), by_kind(expected)
+    is_about_own_work = any(expected is diff.expected for diff in analysis.diffs)
+    all_actual = by_kind(comparison.comparable(analysis.actual) if is_about_own_work else [])
+    tables = analysis.in_write_order(tables_of(mismatch.changes))
+
     ranked = []
-    for kind in sorted(surplus.keys() | missing.keys()):
+    for kind in sorted(kinds_of(mismatch.changes)):
+        store, table, _verb = kind
         rows = Mismatch(surplus[kind], missing[kind])
-        for line in _lines(rows, comparison.compared(totals[kind]) or rows.missing, len(found[kind]), comparison):
-            is_value = len(rows.surplus) == len(rows.missing) and line.trend == "other"
-            is_doubled = case.trial.race == "twice" and line.trend == "more"
-            ranked.append(((get_args(Store).index(kind[0]), not is_doubled, is_value, tables.index(line.table)), line))
+        expected_rows = comparison.comparable(all_expected[kind]) or rows.missing
+        for line in _lines_for_kind(rows, expected_rows, len(all_actual[kind]), comparison):
+            is_doubled = analysis.trial.race == "twice" and line.trend == "more"
+            is_only_other_value = len(rows.surplus) == len(rows.missing) and line.trend == "other"
+            rank = get_args(Store).index(store), not is_doubled, is_only_other_value, tables.index(table)
+            ranked.append((rank, line))
     return [line for _rank, line in sorted(ranked, key=lambda pair: pair[0])]
 
 
-def _lines(rows: Mismatch, usual: list[Change], total: int, comparison: Comparison) -> list[Difference]:
+def _lines_for_kind(rows: Mismatch, expected: list[Change], total: int, comparison: Comparison) -> list[Difference]:
+    """Return the lines for rows of one kind, of which the trial has `total`, or 0 if that is not known."""
     if len(rows.surplus) == len(rows.missing):
-        return list(_different_cells(rows, comparison))
-    is_one_update_missing = not (rows.surplus or total) and len(usual) == 1 and usual[0].verb == "changed"
-    lines = list(_unchanged_cells(usual[0], comparison)) if is_one_update_missing else []
-    return lines or [_different_count(rows, usual, total, comparison)]
+        return _different_cells(rows, comparison)
+    expects_one_update = len(expected) == 1 and expected[0].verb == "changed"
+    has_no_such_row = not rows.surplus and not total
+    if expects_one_update and has_no_such_row and _readable_paths(expected[0], comparison):
+        return list(_unchanged_cells(expected[0], comparison))
+    return [_different_count(rows, len(expected), total, comparison)]
+
+
+# The same number of rows, with other values.
+
+
+def _different_cells(rows: Mismatch, comparison: Comparison) -> list[Difference]:
+    paths = []
+    for path in sorted({path for change in rows.changes for path in comparison.project(change)}):
+        actual = _projected_at(path, rows.surplus, comparison)
+        expected = _projected_at(path, rows.missing, comparison)
+        if Counter(actual) != Counter(expected):
+            paths.append(path)
+    if not paths:
+        return [_values_in_wrong_rows(rows.surplus[0], rows.missing[0], comparison)]
+    without_checksums = [path for path in paths if not path.endswith(ENTRIES)]
+    return [difference_at(path, rows, comparison) for path in without_checksums or paths]
+
+
+def _values_in_wrong_rows(actual: Change, expected: Change, comparison: Comparison) -> Difference:
+    return Difference(
+        table=actual.table,
+        name=f"{actual.table}, one of the rows",
+        actual=_short(_common_cells_text([actual], comparison)),
+        expected=_short(_common_cells_text([expected], comparison)),
+        sentence=f"{_escaped(actual.table)} has the usual values in the wrong rows.",
+    )
 
 
 def difference_at(path: str, rows: Mismatch, comparison: Comparison) -> Difference:
     """Return the line for one path of rows of one kind."""
     table = rows.surplus[0].table
     name = f"{table}.{path}"
-    found, usual = (_short(", ".join(sorted(cell_text(change, path) for change in side))) for side in rows)
-    ours, theirs = ([each for each in side if isinstance(each, Step)] for side in _seen_at(path, rows, comparison))
-    if len(ours) + len(theirs) == len(rows.changes):
-        sentence = f"{_moves(ours, 'rose', 'fell')}. {{}}, it {_moves(theirs, 'rises', 'falls')}."
+    actual, expected = _column_text(path, rows.surplus), _column_text(path, rows.missing)
+    actual_steps, expected_steps = _steps_at(path, rows.surplus, comparison), _steps_at(path, rows.missing, comparison)
+    are_all_steps = len(actual_steps) + len(expected_steps) == len(rows.changes)
+    if are_all_steps:
+        did = _steps_text(actual_steps, "rose by", "fell by")
+        does = _steps_text(expected_steps, "rises by", "falls by")
     else:
-        sentence = f"is {_escaped(found)}. {{}}, it is {_escaped(usual)}."
-    return Difference(table, name, found, usual, f"{_escaped(name)} {sentence}", _trend_at(path, rows, comparison))
+        did, does = f"is {_escaped(actual)}", f"is {_escaped(expected)}"
+    sentence = f"{_escaped(name)} {did}. {{}}, it {does}."
+    return Difference(table, name, actual, expected, sentence, _trend_at(path, rows, comparison))
 
 
 def _trend_at(path: str, rows: Mismatch, comparison: Comparison) -> Trend:
-    """Only a number or a time that usually moves by a fixed step can move too little or too far."""
-    ours, theirs = (sorted(_fixed_step(change, path, comparison) for change in side) for side in rows)
-    shares = [found / usual if usual else -1 for found, usual in zip(ours, theirs, strict=False) if found != usual]
-    if shares and all(0 <= share < 1 for share in shares):
-        return "less"
-    return "more" if shares and all(share > 1 for share in shares) else "other"
+    """Return "less" or "more" if a number or a time with a fixed step has moved too little or too far in all rows."""
+    actual_steps = sorted(_fixed_step(row, path, comparison) for row in rows.surplus)
+    expected_steps = sorted(_fixed_step(row, path, comparison) for row in rows.missing)
+    trends: set[Trend] = set()
+    for actual, expected in zip(actual_steps, expected_steps, strict=False):
+        if actual == expected:
+            continue
+        if expected == 0 or actual / expected < 0:
+            return "other"
+        trends.add("less" if abs(actual) < abs(expected) else "more")
+    return trends.pop() if len(trends) == 1 else "other"
 
 
 def _fixed_step(change: Change, path: str, comparison: Comparison) -> float:
-    seen = comparison.seen(change).get(path)
-    if isinstance(seen, Step):
-        return seen.size
-    return (step_s(*change.cells[path]) or 0) if path in change.cells and type(seen) in (int, float) else 0
+    """Return by how much a number or a time has moved if it is compared by its step, and otherwise 0."""
+    projected = comparison.project(change).get(path)
+    if isinstance(projected, Step):
+        return projected.size
+    may_be_step_of_time = type(projected) in (int, float)  # Months or seconds. `isinstance` would admit True too.
+    if may_be_step_of_time and path in change.cells:
+        return step_s(*change.cells[path]) or 0
+    return 0
 
 
-def _seen_at(path: str, rows: Mismatch, comparison: Comparison) -> list[list[object]]:
-    return [[comparison.seen(change).get(path, ...) for change in side] for side in rows]
+def _projected_at(path: str, rows: list[Change], comparison: Comparison) -> list[object]:
+    return [comparison.project(row).get(path, ABSENT) for row in rows]
 
 
-def _different_cells(rows: Mismatch, comparison: Comparison) -> Iterator[Difference]:
-    def differs(path: str) -> bool:
-        ours, theirs = _seen_at(path, rows, comparison)
-        return Counter(ours) != Counter(theirs)
+def _steps_at(path: str, rows: list[Change], comparison: Comparison) -> list[Step]:
+    return [value for value in _projected_at(path, rows, comparison) if isinstance(value, Step)]
 
-    paths = sorted({path for change in rows.changes for path in comparison.seen(change)})
-    different = list(filter(differs, paths))
-    readable = [path for path in different if not path.endswith(ENTRIES)]
-    for path in readable or different:
-        yield difference_at(path, rows, comparison)
-    if not different:
-        table = rows.surplus[0].table
-        found, usual = (_short(_shared_cells(side[:1], comparison)) for side in rows)
-        sentence = f"{_escaped(table)} has the usual values in the wrong rows."
-        yield Difference(table, f"{table}, one of the rows", found, usual, sentence)
+
+# Another number of rows.
 
 
 def _unchanged_cells(update: Change, comparison: Comparison) -> Iterator[Difference]:
-    for path in _telling_paths(update, comparison):
-        name, usual = f"{update.table}.{path}", _short(cell_text(update, path))
-        step = comparison.seen(update).get(path)
-        does = _moves([step], "rises", "falls") if isinstance(step, Step) else f"is {_escaped(usual)}"
+    """Yield a line for each cell of an update that the trial lacks."""
+    for path in _readable_paths(update, comparison):
+        name = f"{update.table}.{path}"
+        expected = _column_text(path, [update])
+        steps = _steps_at(path, [update], comparison)
+        does = _steps_text(steps, "rises by", "falls by") if steps else f"is {_escaped(expected)}"
         sentence = f"{_escaped(name)} did not change. {{}}, it {does}."
-        yield Difference(update.table, name, "unchanged", usual, sentence, "less")
+        yield Difference(update.table, name, "unchanged", expected, sentence, "less")
 
 
-def _different_count(rows: Mismatch, usual: list[Change], total: int, comparison: Comparison) -> Difference:
-    """The trial has `total` rows of this kind, if that is known. Some may be allowed, as the record of an abort is."""
+def _different_count(rows: Mismatch, expected_count: int, total: int, comparison: Comparison) -> Difference:
+    """Return a line such as "orders gained 2 rows. Without a fault, it gains 1 row"."""
     example = rows.changes[0]
-    counts = len(usual) + len(rows.surplus) - len(rows.missing), len(usual)
-    past, present, noun = _wording(example)
-    amounts = [f"{number or 'no'} {plural(number or 1, noun)}" for number in counts]
-    others = f", not counting {total - counts[0]} more" if total > counts[0] else ""
-    sentence = f"{_escaped(example.table)} {past} {amounts[0]}{others}. {{}}, it {present} {amounts[1]}."
+    actual_count = expected_count + len(rows.surplus) - len(rows.missing)
+    noun = _NOUNS[example.store]
+    if example.store in ("call", "mail"):
+        name, (did, does) = f"{example.table}, {noun}s", ("got", "gets")
+    else:
+        name, (did, does) = f"{example.table}, {example.verb} {noun}s", _VERBS[example.verb]
+
     if example.store == "effect" and example.verb == "new":
-        times = [{1: "once", 2: "twice"}.get(number, f"{number} times") for number in counts]
-        happened = f"happened {times[0]}" if counts[0] else "did not happen"
-        happens = f"happens {times[1]}" if counts[1] else "does not happen"
-        sentence = f'"{_escaped(example.table)}" {happened}. {{}}, it {happens}.'
+        sentence = _effect_sentence(example.table, actual_count, expected_count)
+    else:
+        actual = _number_text(actual_count, noun)
+        if total > actual_count:  # The trial has further such rows that are allowed, such as the record of an abort.
+            actual += f", not counting {total - actual_count} more"
+        sentence = f"{_escaped(example.table)} {did} {actual}. {{}}, it {does} {_number_text(expected_count, noun)}."
 
-    found, expected = (_count_text(count, odd, comparison) for count, odd in zip(counts, rows, strict=True))
-    verb = "" if example.store in ("call", "mail") else f"{example.verb} "
-    trend: Trend = "less" if counts[0] < counts[1] else "more" if usual and not rows.missing else "other"
-    return Difference(example.table, f"{example.table}, {verb}{noun}s", found, expected, sentence, trend)
+    trend: Trend = "other"
+    if actual_count < expected_count:
+        trend = "less"
+    elif expected_count and not rows.missing:
+        trend = "more"
+    return Difference(
+        table=example.table,
+        name=name,
+        actual=_count_text(actual_count, rows.surplus, comparison),
+        expected=_count_text(expected_count, rows.missing, comparison),
+        sentence=sentence,
+        trend=trend,
+    )
 
 
-def _count_text(count: int, odd: list[Change], comparison: Comparison) -> str:
-    """Return a number of rows, with what is true of all those that the other column lacks."""
-    cells = _shared_cells(odd, comparison)
-    which = "" if len(odd) == count else f"{len(odd)} only here: "
-    return _short(f"{count} ({which}{cells})") if cells else str(count)
+def _effect_sentence(effect: str, actual_count: int, expected_count: int) -> str:
+    def times(count: int) -> str:
+        return {1: "once", 2: "twice"}.get(count, f"{count} times")
+
+    did = f"happened {times(actual_count)}" if actual_count else "did not happen"
+    does = f"happens {times(expected_count)}" if expected_count else "does not happen"
+    return f'"{_escaped(effect)}" {did}. {{}}, it {does}.'
 
 
-def _shared_cells(rows: list[Change], comparison: Comparison) -> str:
+def _number_text(count: int, noun: str) -> str:
+    return f"{count} {plural(count, noun)}" if count else f"no {noun}"
+
+
+def _count_text(count: int, unmatched: list[Change], comparison: Comparison) -> str:
+    """Return a number of rows, with the values of those that the other side lacks: "3 (1 only here: amount 30)"."""
+    cells = _common_cells_text(unmatched, comparison)
+    if not cells:
+        return str(count)
+    which = "" if len(unmatched) == count else f"{len(unmatched)} only here: "
+    return _short(f"{count} ({which}{cells})")
+
+
+# Values as text.
+
+
+def _column_text(path: str, rows: list[Change]) -> str:
+    return _short(", ".join(sorted(cell_text(row, path) for row in rows)))
+
+
+def _common_cells_text(rows: list[Change], comparison: Comparison) -> str:
+    """Return the readable cells on which all these rows agree."""
+    if not rows:
+        return ""
     cells = []
-    for path in _telling_paths(rows[0], comparison) if rows else ():
-        text, *others = {cell_text(row, path) for row in rows}
-        if not others:
-            cells.append(f"{path} {text}".removeprefix(f"{CALL_LABEL} "))
+    for path in _readable_paths(rows[0], comparison):
+        texts = {cell_text(row, path) for row in rows}
+        if len(texts) == 1:
+            cells.append(f"{path} {texts.pop()}".removeprefix(f"{CALL_LABEL} "))
     return ", ".join(cells)
 
 
-def _telling_paths(change: Change, comparison: Comparison) -> Iterator[str]:
+def _readable_paths(change: Change, comparison: Comparison) -> list[str]:
+    """Return the paths whose values mean something to a reader, unlike random IDs, digests and checksums."""
     kind = kind_of(change)
+    paths = []
     for path, (_old, new) in change.cells.items():
-        is_random = (kind, path) in comparison.views and not comparison.is_whole(kind, path)
-        if not (is_random or DIGEST_MARK in str(new) or path.endswith(ENTRIES)):
-            yield path
+        is_random = (kind, path) in comparison.projections and not comparison.is_exact(kind, path)
+        is_hashed = DIGEST_MARK in str(new) or path.endswith(ENTRIES)
+        if not (is_random or is_hashed):
+            paths.append(path)
+    return paths
 
 
-def _wording(change: Change) -> tuple[str, str, str]:
-    """Return the verb for a number of such changes, in the past and in the present tense, and the noun."""
-    if change.store in ("call", "mail"):
-        return "got", "gets", change.store
-    verbs = {"new": ("gained", "gains"), "changed": ("changed in", "changes in"), "gone": ("lost", "loses")}
-    return *verbs[change.verb], {"redis": "key", "effect": "ID"}.get(change.store, "row")
-
-
-def _moves(steps: list[Step], up: str, down: str) -> str:
-    return _short(" and ".join(f"{down if size < 0 else up} by {abs(size):.12g}" for (size,) in sorted(steps)))
+def _steps_text(steps: list[Step], up: str, down: str) -> str:
+    texts = [f"{down if step.size < 0 else up} {abs(step.size):.12g}" for step in sorted(steps)]
+    return _short(" and ".join(texts))
 
 
 def names_text(names: Sequence[str]) -> str:
@@ -181,6 +272,7 @@ def names_text(names: Sequence[str]) -> str:
 
 
 def cell_text(change: Change, path: str) -> str:
+    """Return a cell as a report shows it, such as `+2 (5 -> 7)`, `30 days later` or `"paid"`."""
     if path not in change.cells:
         return "NULL" if change.verb == "new" else "unchanged"
     old, new = change.cells[path]
@@ -206,7 +298,9 @@ def _time_text(seconds: float, forwards: str, backwards: str) -> str:
     units = {"day": 86400, "hour": 3600, "minute": 60, "second": 1}
     unit = next((name for name, size in units.items() if abs(seconds) >= 0.99 * size), "second")
     amount = round(abs(seconds) / units[unit], 1)
-    return f"{amount:g} {unit}{'s' * (amount != 1)} {forwards if seconds > 0 else backwards}"
+    noun = unit if amount == 1 else f"{unit}s"
+    direction = forwards if seconds > 0 else backwards
+    return f"{amount:g} {noun} {direction}"
 
 
 def _short(text: str) -> str:
@@ -214,4 +308,5 @@ def _short(text: str) -> str:
 
 
 def _escaped(text: str) -> str:
+    """Return a text that survives the `format` of a sentence, even if it is a key such as "cart:{id}"."""
     return text.replace("{", "{{").replace("}", "}}")

@@ -1,4 +1,8 @@
-"""What a hold with `until` has shown, and what it has not. `applications/execution/holds.py` does the waiting."""
+"""What does a report say about a message that was held back, and about a hold that was too short to test anything?
+
+A fault with `until` holds a message until a timer of the application fires, such as a timeout or the expiry of a lock.
+The hold has then *outlasted* that timer. `execution/holds.py` does the waiting.
+"""
 
 from chaosctl.applications.records.trials import Trial
 
@@ -7,7 +11,7 @@ TIMER_ADVICE = "Shorten that timer for the test, or raise recovery_timeout."
 
 def how_held(trial: Trial) -> list[str]:
     """Return what a finding says about the hold."""
-    held = f"{_label(trial)} was held for {trial.hold.held_s:g} s"
+    held = f"{_held_message(trial)} was held for {trial.hold.held_s:g} s"
     if trial.hold.expired_lock:
         return [
             f"{held}. The lock {trial.hold.expired_lock} expired during that stall, and a second request got through."
@@ -22,13 +26,13 @@ def how_held(trial: Trial) -> list[str]:
 
 
 def not_outlasted(trial: Trial) -> str:
-    """Return the sentences about a timer that a trial has waited for in vain, or ""."""
+    """Return what a trial has left untested because its hold did not outlast the timer, or "" if nothing."""
     if trial.until and trial.not_injected_reason and not trial.is_failover:
-        return f"A late {_label(trial)} in {trial.requests[0]}: {trial.not_injected_reason}."
+        return f"A late {_held_message(trial)} in {trial.requests[0]}: {trial.not_injected_reason}."
     if not trial.hold.not_outlasted:
         return ""
-    return f"A late {_label(trial)} in {trial.requests[0]}: {trial.hold.not_outlasted}. {TIMER_ADVICE}"
+    return f"A late {_held_message(trial)} in {trial.requests[0]}: {trial.hold.not_outlasted}. {TIMER_ADVICE}"
 
 
-def _label(trial: Trial) -> str:
+def _held_message(trial: Trial) -> str:
     return str(trial.fault.get("when", {}).get("message", "message"))

@@ -1,11 +1,13 @@
-"""Says where to look for the bug of a finding: the deciding statements, the commits that lasted, and stack traces.
+"""Where should the user look for the bug? At the deciding statements, the commits that lasted, and the stack traces.
 
-No line of code is inferred. A trace was logged in a trial of the finding, or after a reset at the very same message.
+chaosctl never guesses a line of code. Each stack trace was logged by the program, either in a trial of the finding or
+after a reset at the very same message.
 """
 
 import math
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from enum import IntEnum
 from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
@@ -34,102 +36,140 @@ MAX_UNSENT = 3
 MAX_TRACES = 3
 
 
+class _Relevance(IntEnum):
+    """Why a message is worth showing. The lowest is kept first."""
+
+    AT_FAULT = 0
+    DECIDING = 1
+    RELATED = 2
+    OTHER_STEP = 3
+
+
 def with_places(finding: Finding, recording: Recording, recordings: Sequence[Recording]) -> Finding:
-    """Add to a finding where to look. `recording` has its trial, and `recordings` are all of the search."""
+    """Return the finding with where to look. `recording` has its trial, and `recordings` are all of the search."""
     trial = events_of(recording, TrialEnded)[finding.trial].trial
     hops = [step for step in trial_flow(recording, finding.trial, finding.subjects).steps if isinstance(step, Hop)]
     calls = [hop for hop in hops if not hop.is_answer and hop.sender != CLIENT]
-    is_logged = len(hops) == len(set(trial.observation.messages))  # The log of a run that was killed may end early.
-    usual = _usual_messages(trial, recording) if calls and is_logged else []
-    crashed = trial.fault.get("target") if trial.fault.get("kind") == "crash" else None
-    if usual and trial.fault.get("kind") == "crash":
-        calls = _without_start(calls, usual)
-    commits = _Commits(calls, usual, crashed)
-    statements = [
-        Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop)) for hop in _deciding(calls)
-    ]
+    is_log_complete = len(hops) == len(set(trial.observation.messages))  # That of a killed run may end early.
+    expected = _expected_messages(trial, recording) if calls and is_log_complete else []
+    crashed = None
+    if expected and trial.fault.get("kind") == "crash":
+        crashed = trial.fault.get("target")
+        calls = _without_startup(calls, expected)
+
+    commits = _Commits(calls, expected, crashed)
+    sent = [Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop)) for hop in _deciding(calls)]
+    unsent = list(_unsent(calls, expected, finding.subjects, recording))
     return replace(
         finding,
-        statements=statements + list(_unsent(calls, usual, finding.subjects, recording))[:MAX_UNSENT],
+        statements=sent + unsent[:MAX_UNSENT],
         commits=commits.sentence(has_retry=len(trial.answers) > 1),
         stacks=_stacks(trial, finding.faults, recordings),
     )
 
 
-def _usual_messages(trial: Trial, recording: Recording) -> list[UsualMessage]:
-    """Return none unless the trial has one request, with all its messages."""
+def _expected_messages(trial: Trial, recording: Recording) -> list[UsualMessage]:
+    """Return the messages of the request without a fault, or none if the trial cannot be compared with them."""
     warm_ups = events_of(recording, WarmedUp)
-    if trial.race or trial.fault.get("burst") or len(trial.observation.messages) >= MAX_TRIAL_MESSAGES or not warm_ups:
+    has_several_requests = trial.race or trial.fault.get("burst")
+    is_truncated = len(trial.observation.messages) >= MAX_TRIAL_MESSAGES
+    if has_several_requests or is_truncated or not warm_ups:
         return []
     return warm_ups[-1].warm_up.request(trial.requests[0]).messages
 
 
-def _without_start(calls: list[Hop], usual: list[UsualMessage]) -> list[Hop]:
-    """Leave out the unrelated messages after a crash, such as the migrations of a program that starts."""
-    end = next((position + 1 for position, hop in enumerate(calls) if hop.is_hit), 0)
-    related = [
-        hop for hop in calls[end:] if hop.is_clue or _rank(hop) in (1, 2) or any(_is(hop, each) for each in usual)
-    ]
-    return calls[:end] + related
+def _without_startup(calls: list[Hop], expected: list[UsualMessage]) -> list[Hop]:
+    """Return the calls without the unrelated ones after a crash, such as the migrations of a program that starts."""
+    after_crash = next((position + 1 for position, hop in enumerate(calls) if hop.is_hit), 0)
+    kept = calls[:after_crash]
+    for hop in calls[after_crash:]:
+        is_relevant = hop.is_clue or _relevance(hop) in (_Relevance.DECIDING, _Relevance.RELATED)
+        if is_relevant or any(_matches(hop, message) for message in expected):
+            kept.append(hop)
+    return kept
 
 
 # Statements.
 
 
 def _deciding(calls: list[Hop]) -> list[Hop]:
-    """Return the message that the fault hit, and the most telling ones near it, in their order."""
+    """Return the message that the fault hit, and the most relevant ones near it, in their order and without repeats."""
+    if not calls:
+        return []
     hit = next((position for position, hop in enumerate(calls) if hop.is_hit), 0)
-    ranks: dict[int, int] = {}
+    relevance_at: dict[int, _Relevance] = {}
     seen = set()
     for position, hop in enumerate(calls):
-        kind = hop.sender, hop.receiver, hop.sql or hop.label, hop.attempt > 0, hop.is_repeated, hop.is_hit
-        if kind not in seen and (rank := _rank(hop)) is not None:
-            ranks[position] = rank
-            seen.add(kind)
-    ranks |= dict.fromkeys(_reads_before_hold(calls, hit), 0)
-    kept = sorted(ranks, key=lambda position: (ranks[position], abs(position - hit)))[:MAX_STATEMENTS]
-    return [calls[position] for position in sorted(kept)]
+        identity = hop.sender, hop.receiver, hop.sql or hop.label, hop.attempt > 0, hop.is_repeated, hop.is_hit
+        relevance = _relevance(hop)
+        if relevance is not None and identity not in seen:
+            relevance_at[position] = relevance
+            seen.add(identity)
+    relevance_at |= dict.fromkeys(_racing_reads(calls, hit), _Relevance.AT_FAULT)
+    best_first = sorted(relevance_at, key=lambda position: (relevance_at[position], abs(position - hit)))
+    return [calls[position] for position in sorted(best_first[:MAX_STATEMENTS])]
 
 
-def _rank(hop: Hop) -> int | None:
+def _relevance(hop: Hop) -> _Relevance | None:
     if hop.is_hit:
-        return 0
-    if (hop.is_deciding and not hop.attempt) or hop.label in ("ROLLBACK PREPARED", "XA ROLLBACK"):
-        return 1
+        return _Relevance.AT_FAULT
+    is_first_attempt = not hop.attempt
+    rolls_back_branch = hop.label in ("ROLLBACK PREPARED", "XA ROLLBACK")
+    if rolls_back_branch or (hop.is_deciding and is_first_attempt):
+        return _Relevance.DECIDING
     if hop.is_deciding or (hop.is_clue and not hop.is_read):
-        return 2
-    is_step = hop.commits or not hop.sql or hop.label.startswith(("INSERT", "UPDATE", "DELETE"))
-    return 3 if (is_step or hop.label.endswith("FOR UPDATE")) and not hop.attempt else None
+        return _Relevance.RELATED
+    writes_or_locks = hop.label.startswith(("INSERT", "UPDATE", "DELETE")) or hop.label.endswith("FOR UPDATE")
+    is_step = writes_or_locks or hop.commits or not hop.sql
+    if is_step and is_first_attempt:
+        return _Relevance.OTHER_STEP
+    return None
 
 
-def _reads_before_hold(calls: list[Hop], hit: int) -> Iterator[int]:
-    """Yield for each request of a race the read that it may rely on: the last of the held table, or else of any."""
-    if not (calls and (fault := calls[hit].fault) and "race" in fault.details):
+def _racing_reads(calls: list[Hop], hit: int) -> Iterator[int]:
+    """Yield for each request of a race the position of the read on which its write probably relies.
+
+    For the held request, that is its last read of the held table, or else of any. The other request repeats that read.
+    """
+    fault = calls[hit].fault
+    if not fault or "race" not in fault.details:
         return
-    reads = {position: hop.label.split()[1:2] for position, hop in enumerate(calls) if hop.is_read}  # With tables.
+    reads = [position for position, hop in enumerate(calls) if hop.is_read]
     before = [position for position in reads if position < hit]
-    of_table = [position for position in before if reads[position] == calls[hit].label.split()[1:2]]
-    for read in (of_table or before)[-1:]:
-        yield read
-        later = [position for position in reads if position > hit and reads[position] == reads[read]]
-        yield from sorted(later, key=lambda position: calls[position].sql != calls[read].sql)[:1]
+    if not before:
+        return
+    of_held_table = [position for position in before if _table_of(calls[position]) == _table_of(calls[hit])]
+    last = max(of_held_table or before)
+    yield last
+
+    later = [position for position in reads if position > hit and _table_of(calls[position]) == _table_of(calls[last])]
+    with_same_sql = [position for position in later if calls[position].sql == calls[last].sql]
+    if later:
+        yield min(with_same_sql or later)
+
+
+def _table_of(hop: Hop) -> str:
+    """Return "orders" for the label "SELECT orders FOR UPDATE"."""
+    words = hop.label.split()
+    return words[1] if len(words) > 1 else ""
 
 
 def _unsent(
-    calls: list[Hop], usual: list[UsualMessage], subjects: list[str], recording: Recording
+    calls: list[Hop], expected: list[UsualMessage], subjects: list[str], recording: Recording
 ) -> Iterator[Statement]:
-    """Yield the usual writes to the wrong tables and stubs that no attempt has sent."""
-    for message in usual:
-        is_wrong = any(is_among(subject, [*message.writes, message.dest]) for subject in subjects)
-        if is_wrong and message.nth == 1 and not message.is_answer and not any(_is(hop, message) for hop in calls):
-            texts = _texts_by_label(recording).get(message.label, ())
-            yield Statement(
-                message.source, message.dest, min(texts) if len(texts) == 1 else message.label, "never sent"
-            )
+    """Yield the expected writes to the wrong tables and stubs that no attempt has sent."""
+    for message in expected:
+        if message.is_answer or message.nth != 1:
+            continue
+        writes_wrong_table = any(is_among(subject, [*message.writes, message.dest]) for subject in subjects)
+        if writes_wrong_table and not any(_matches(hop, message) for hop in calls):
+            statements = list(_sql_by_label(recording).get(message.label, ()))
+            text = statements[0] if len(statements) == 1 else message.label
+            yield Statement(message.source, message.dest, text, "never sent")
 
 
 @cached_per_recording
-def _texts_by_label(recording: Recording) -> dict[str, set[str]]:
+def _sql_by_label(recording: Recording) -> dict[str, set[str]]:
     texts = defaultdict(set)
     for row in recording.messages():
         if row.sql:
@@ -137,59 +177,76 @@ def _texts_by_label(recording: Recording) -> dict[str, set[str]]:
     return texts
 
 
-def _is(hop: Hop, usual: UsualMessage) -> bool:
-    return (hop.sender, hop.receiver) == (usual.source, usual.dest) and fnmatchcase(hop.label, usual.label)
+def _matches(hop: Hop, expected: UsualMessage) -> bool:
+    return (hop.sender, hop.receiver) == (expected.source, expected.dest) and fnmatchcase(hop.label, expected.label)
 
 
 class _Commits:
     """Gives the commits of SQL in the first attempt the numbers that they have without a fault."""
 
-    def __init__(self, calls: list[Hop], usual: list[UsualMessage], crashed: str | None) -> None:
-        self._usual = [each for each in usual if each.commits and each.is_sql and not each.is_answer]
+    def __init__(self, calls: list[Hop], expected: list[UsualMessage], crashed: str | None) -> None:
+        self._expected = [each for each in expected if each.commits and each.is_sql and not each.is_answer]
         self._sent = [hop for hop in calls if hop.commits and hop.sql and not hop.attempt]
         self._numbers: dict[int, int] = {}  # By the ID of the message.
-        free = dict(enumerate(self._usual, 1))
+        unmatched = dict(enumerate(self._expected, 1))
         hit_id = next((hop.id for hop in calls if hop.is_hit), math.inf)
         for hop in self._sent:
             if hop.sender == crashed and hop.id > hit_id:  # A new process may send the same for another reason.
                 continue
-            if number := next((number for number, each in free.items() if _is(hop, each)), 0):
+            if number := next((number for number, each in unmatched.items() if _matches(hop, each)), 0):
                 self._numbers[hop.id] = number
                 if hop.fate in ("confirmed", "empty"):  # Otherwise, the program may try it again.
-                    del free[number]
+                    del unmatched[number]
 
     def note(self, hop: Hop) -> str:
-        """Return what became of a message, such as "commit 1 of 3, lasted, fault at its answer"."""
-        parts = ["retry"] if hop.attempt else []
+        """Return what became of a message, such as "commit 1 of 3, fault at its answer, lasted"."""
+        parts = []
+        if hop.attempt:
+            parts.append("retry")
         if hop.id in self._numbers:
-            parts.append(f"commit {self._numbers[hop.id]} of {len(self._usual)}")
+            parts.append(f"commit {self._numbers[hop.id]} of {len(self._expected)}")
         if hop.is_hit:
-            parts.append(
-                "fault at its answer" if not hop.fault else "held" if hop.fault.kind == "delay" else "fault here"
-            )
-        words = {"lost": "did not arrive", "failed": "failed", "empty": "no row" if hop.sql else ""}
-        if hop.commits:
-            words |= {"confirmed": "lasted" if hop.sql else "confirmed", "unknown": "may have lasted"}
-        return ", ".join(filter(None, [*parts, words.get(hop.fate)]))
+            parts.append(_fault_text(hop))
+        if fate := _fate_text(hop):
+            parts.append(fate)
+        return ", ".join(parts)
 
     def sentence(self, *, has_retry: bool) -> str:
-        """Return "" if there is nothing to count, or if the fate of a commit is not known."""
-        if not self._usual or any(hop.fate == "unknown" for hop in self._sent):
+        """Return which commits lasted, or "" if there is nothing to count or the fate of a commit is not known."""
+        if not self._expected or any(hop.fate == "unknown" for hop in self._sent):
             return ""
-        lasted = Counter(self._numbers.get(hop.id, 0) for hop in self._sent if hop.fate in ("confirmed", "empty"))
-        others, total = lasted.pop(0, 0), len(self._usual)
-        which = f"{plural(len(lasted), 'commit')} {_ranges(sorted(lasted))}" if lasted else "no commit"
-        further = f" The database also confirmed {count_text(others, 'further commit')}." if others else ""
-        return f"{'Before the retry' if has_retry else 'In this trial'}, {which} of {total} lasted.{further}"
+        lasted = [hop for hop in self._sent if hop.fate in ("confirmed", "empty")]
+        numbers = sorted(self._numbers[hop.id] for hop in lasted if hop.id in self._numbers)
+        when = "Before the retry" if has_retry else "In this trial"
+        which = f"{plural(len(numbers), 'commit')} {_ranges(numbers)}" if numbers else "no commit"
+        sentence = f"{when}, {which} of {len(self._expected)} lasted."
+        if unexpected_count := len(lasted) - len(numbers):
+            sentence += f" The database also confirmed {count_text(unexpected_count, 'further commit')}."
+        return sentence
+
+
+def _fault_text(hop: Hop) -> str:
+    if not hop.fault:
+        return "fault at its answer"
+    return "held" if hop.fault.kind == "delay" else "fault here"
+
+
+def _fate_text(hop: Hop) -> str:
+    texts = {"lost": "did not arrive", "failed": "failed"}
+    if hop.sql:
+        texts["empty"] = "no row"
+    if hop.commits:
+        texts["confirmed"] = "lasted" if hop.sql else "confirmed"
+        texts["unknown"] = "may have lasted"
+    return texts.get(hop.fate, "")
 
 
 def _ranges(numbers: list[int]) -> str:
     """Return rising numbers as in "1 to 4 and 6"."""
     starts = [number for number in numbers if number - 1 not in numbers]
     ends = [number for number in numbers if number + 1 not in numbers]
-    return " and ".join(
-        f"{start} to {end}" if end > start else str(start) for start, end in zip(starts, ends, strict=True)
-    )
+    ranges = [f"{start} to {end}" if end > start else str(start) for start, end in zip(starts, ends, strict=True)]
+    return " and ".join(ranges)
 
 
 # Stack traces.
@@ -211,16 +268,24 @@ def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> 
 def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tuple[StackTrace, str]]:
     """Yield each trace with its occasion, the nearest to the fault first."""
     for other in others:
-        if other.fault == trial.reset_for_stacks:
-            yield from ((trace, "after a reset at the same message") for trace in _at_fault(other))
-    yield from ((trace, "in this trial") for trace in _at_fault(trial) + trial.stacks.first_attempt)
-    yield from ((trace, "during the retry") for trace in trial.stacks.retries)
+        if other.fault == trial.reset_for_stacks and (trace := _trace_at_fault(other)):
+            yield trace, "after a reset at the same message"
+    if trace := _trace_at_fault(trial):
+        yield trace, "in this trial"
+    for trace in trial.stacks.first_attempt:
+        yield trace, "in this trial"
+    for trace in trial.stacks.retries:
+        yield trace, "during the retry"
     for other in others:
-        if other.name in names and other.fault.get("kind") == "reset":
-            yield from ((trace, "in another trial of this finding") for trace in _at_fault(other))
+        is_reset_of_finding = other.name in names and other.fault.get("kind") == "reset"
+        if is_reset_of_finding and (trace := _trace_at_fault(other)):
+            yield trace, "in another trial of this finding"
 
 
-def _at_fault(trial: Trial) -> list[StackTrace]:
+def _trace_at_fault(trial: Trial) -> StackTrace | None:
     """Return the first trace of the program whose message was hit, if any."""
     when = trial.fault.get("when", {})
-    return [trace for trace in trial.stacks.first_attempt if trace.service in (when.get("from"), when.get("to"))][:1]
+    for trace in trial.stacks.first_attempt:
+        if trace.service in (when.get("from"), when.get("to")):
+            return trace
+    return None

@@ -1,6 +1,7 @@
-"""The usual remedy for each kind of symptom. A question has none, because it may be no bug."""
+"""How is such a bug usually fixed? A question to the user gets no remedy, because it may be no bug."""
 
-from chaosctl.applications.oracle.wording.symptoms import Symptom, SymptomKind
+from chaosctl.applications.oracle.rules.anomalies import SymptomKind
+from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.behavior import is_among
 
@@ -44,25 +45,32 @@ def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
 
 
 def _for_hold(symptom: Symptom, trial: Trial) -> str:
-    """A late message tells more about the mistake than its damage does."""
-    if symptom.kind in ("race", "doubled") and (trial.hold.expired_lock or trial.has_stalled_leader):
+    """Return the remedy that follows from how a message was held, if any. That tells more than the damage does."""
+    has_outlasted_lock = trial.hold.expired_lock or trial.has_stalled_leader
+    if has_outlasted_lock and symptom.kind in ("race", "doubled"):
         return _FENCING
-    if symptom.kind == "doubled" and trial.is_failover and not trial.hits_active_replica:
+    is_leader_healthy = trial.is_failover and not trial.hits_active_replica
+    if is_leader_healthy and symptom.kind == "doubled":
         return _ONE_LEADER
-    if symptom.kind in ("not undone", "unfinished") and trial.until == "compensation" and not trial.hold.not_outlasted:
+    came_after_compensation = trial.until == "compensation" and not trial.hold.not_outlasted
+    if came_after_compensation and symptom.kind in ("not undone", "unfinished"):
         return _BARRIER
-    return _CURSOR if symptom.kind == "race" and trial.until == "poll" else ""
+    if trial.until == "poll" and symptom.kind == "race":
+        return _CURSOR
+    return ""
 
 
 def _for_atomicity(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
-    """A transaction or a row lock helps only within one database."""
+    """Return the remedy that suits the request's stores, because a transaction helps only within one database."""
     messages = [message for name in trial.requests for message in warm_up.request(name).messages]
-    commits = [message for message in messages if message.commits and not message.is_answer]
     if trial.race:
         return _for_race(symptom, messages)
+    commits = [message for message in messages if message.commits and not message.is_answer]
     if any(message.is_prepare for message in commits):
         return _DECISION
-    if len({(each.source, each.dest) for each in commits}) == 1 and commits[0].is_sql:
+    links = {(message.source, message.dest) for message in commits}
+    uses_one_database = len(links) == 1 and commits[0].is_sql
+    if uses_one_database:
         return _ONE_TRANSACTION
     return _LATE_ACK if warm_up.request(trial.requests[0]).is_async else _OUTBOX
 
@@ -70,5 +78,7 @@ def _for_atomicity(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
 def _for_race(symptom: Symptom, messages: list[UsualMessage]) -> str:
     if not any(message.is_sql for message in messages):
         return _ATOMIC_COMMAND
-    keys = {key for message in messages if not message.is_sql for key in message.writes}
-    return _CACHE if keys and all(is_among(subject, keys) for subject in symptom.subjects) else _ROW_LOCK
+    non_sql = [message for message in messages if not message.is_sql]
+    written_keys = {key for message in non_sql for key in message.writes}
+    are_only_keys_wrong = written_keys and all(is_among(subject, written_keys) for subject in symptom.subjects)
+    return _CACHE if are_only_keys_wrong else _ROW_LOCK

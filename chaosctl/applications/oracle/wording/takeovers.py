@@ -1,20 +1,23 @@
-"""Says what happened while a replica was away. A slow takeover is no bug, and neither is none: the data decides."""
+"""What does a report say about a failover: did another replica take over, and after how long?
+
+These are only remarks. A slow takeover is no bug, and neither is a missing one, as long as the data ends up right.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from chaosctl.applications.records.trials import Absence, Trial, WarmUp
 
-_STATES = {"pause": "paused", "reset": "isolated", "crash": "down"}
+_STATE_BY_FAULT = {"pause": "paused", "reset": "isolated", "crash": "down"}
 
 
 def takeover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
     """Yield the longest takeover for each program and kind of fault, or else the longest wait for one."""
-    groups: defaultdict[tuple[str, str], list[Absence]] = defaultdict(list)
+    absences_by_fault: defaultdict[tuple[str, str], list[Absence]] = defaultdict(list)
     for trial in trials:
         if trial.injection.absence and trial.hits_active_replica and not trial.not_injected_reason:
-            groups[str(trial.fault.get("target")), _state(trial)].append(trial.injection.absence)
-    for (name, state), absences in sorted(groups.items()):
+            absences_by_fault[str(trial.fault.get("target")), _replica_state(trial)].append(trial.injection.absence)
+    for (name, state), absences in sorted(absences_by_fault.items()):
         if times := [each.takeover_s for each in absences if each.takeover_s is not None]:
             yield f"{name}: another replica took over {max(times):.1f} s after the active one was {state}."
         else:
@@ -24,13 +27,15 @@ def takeover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
 
 
 def untested_failovers(trials: list[Trial], warm_up: WarmUp) -> Iterator[str]:
-    """Yield the failovers that were missed, and the programs that may have a leader and got none."""
+    """Yield the failovers that were not injected, and the programs that may have a leader but got no failover."""
     failovers = [trial for trial in trials if trial.is_failover]
     for trial in failovers:
         if trial.not_injected_reason:
-            yield f"The {'request after the ' * trial.is_follow_up}{trial.name}: {trial.not_injected_reason}."
+            what = f"request after the {trial.name}" if trial.is_follow_up else trial.name
+            yield f"The {what}: {trial.not_injected_reason}."
+    targets = [trial.fault.get("target") for trial in failovers]
     for name, service in warm_up.services.items():
-        if service.may_have_leader and all(trial.fault.get("target") != name for trial in failovers):
+        if service.may_have_leader and name not in targets:
             yield f"A failover of {name}. That needs a request for which it writes something in the background."
 
 
@@ -40,7 +45,7 @@ def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
         return
     role = "standby" if trial.fault.get("standby") else "active replica"
     takeover = "" if absence.takeover_s is None else f" Another replica took over after {absence.takeover_s:.1f} s."
-    what = f"was {_state(trial)} for {absence.length_s:.1f} s" if absence.length_s else "lost one connection"
+    what = f"was {_replica_state(trial)} for {absence.length_s:.1f} s" if absence.length_s else "lost one connection"
     yield f"The {role} {absence.node} {what}.{takeover}"
     if trial.is_follow_up:
         yield "This request came after it was back."
@@ -48,11 +53,12 @@ def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
         yield "Two replicas may lead at once."
 
 
-def _state(trial: Trial) -> str:
-    return _STATES.get(str(trial.fault.get("kind")), "away")
+def _replica_state(trial: Trial) -> str:
+    return _STATE_BY_FAULT.get(str(trial.fault.get("kind")), "away")
 
 
 def _how_to_outlast(name: str, warm_up: WarmUp, lease_s: float) -> str:
+    """Return advice on how to keep a replica away for longer than its lease, so that another one takes over."""
     service = warm_up.services.get(name)
     if service is None or not service.may_have_leader:
         return "If its jobs have a longer lease, shorten that or raise `settle`."

@@ -1,0 +1,60 @@
+"""What does wrong data mean for the client? The answer is the first sentence of a finding's title.
+
+This module only chooses that sentence. That the data is wrong was decided in `rules/invariants.py`, by
+`changes_match_an_ending`, or by `generated_values_unique` if the title says "both got the same value".
+"""
+
+from enum import StrEnum
+
+from chaosctl.applications.oracle.rules.anomalies import Anomaly
+from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
+from chaosctl.applications.oracle.rules.invariants import (
+    NO_REFERENCE,
+    NOT_UNDONE,
+    SAME_VALUE,
+    TOO_LITTLE,
+    TOO_MUCH,
+    UNFINISHED,
+)
+from chaosctl.applications.oracle.rules.partial_work import endings_around, is_left_by_failure
+from chaosctl.applications.oracle.wording.differences import Difference
+
+
+class Harm(StrEnum):
+    """What wrong data means for the client, with the words that begin the title."""
+
+    LOST = "Acknowledged work is lost"
+    DOUBLED = "Acknowledged work is doubled"
+    WRONG = "An acknowledged request left wrong data"
+    NOT_ATOMIC = "A failed request was not atomic"
+
+
+def harm_of(anomaly: Anomaly, differences: list[Difference], analysis: TrialAnalysis) -> Harm | None:
+    """Return the harm, or None if the anomaly is not about wrong data of the request itself."""
+    if anomaly.type not in (TOO_MUCH, TOO_LITTLE, UNFINISHED, NOT_UNDONE, NO_REFERENCE, SAME_VALUE):
+        return None
+    answers = zip(analysis.trial.answers, analysis.has_failed, strict=True)
+    failures = [has_failed or answer.is_refusal for answer, has_failed in answers]
+    is_acknowledged = not all(failures) or analysis.ends_with_other_success
+    if not is_acknowledged:
+        return Harm.NOT_ATOMIC if analysis.actual else None
+
+    if anomaly.type in (UNFINISHED, NOT_UNDONE):
+        is_of_failed_attempt = any(failures) and (anomaly.ending is Ending.ONE_UNDONE or endings_around(analysis))
+        return Harm.NOT_ATOMIC if is_of_failed_attempt else Harm.WRONG
+    if anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis):
+        return Harm.NOT_ATOMIC
+    return _harm_to_acknowledged_work(anomaly, differences, analysis)
+
+
+def _harm_to_acknowledged_work(anomaly: Anomaly, differences: list[Difference], analysis: TrialAnalysis) -> Harm:
+    """Return LOST if the differences show too little work, DOUBLED if they show too much, and otherwise WRONG."""
+    fencing_tokens = {f"{table}.{path}" for table, path in analysis.warm_up.tokens}
+    trends = {difference.trend for difference in differences if difference.name not in fencing_tokens}
+    if "more" not in trends:
+        is_lost = "less" in trends or any(analysis.unfinished_paths(row) for row in anomaly.rows.surplus)
+        return Harm.LOST if is_lost else Harm.WRONG
+    if analysis.trial.race == "together":
+        return Harm.WRONG  # If two different requests both get the last item, each has done its work only once.
+    is_doubled = trends == {"more"} or anomaly.type is TOO_MUCH
+    return Harm.DOUBLED if is_doubled else Harm.WRONG
