@@ -1,7 +1,7 @@
 """Saves a search after each trial, and reads it back for `--resume`.
 
 search.json names the trials that are done, and their results follow from the recordings. They count only for the same
-application. So origin.json has what the plan was made from, and a resumed search compares that with its own.
+application. So resume.json has what the plan was made from, and a resumed search compares that with its own.
 It does not compare the plans: two warm-ups differ in their times, and in the order of work in the background.
 """
 
@@ -40,7 +40,8 @@ from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable, safe_name
 
-ORIGIN_FILE = "origin.json"
+RESUME_FILE = "resume.json"
+"""Not origin.json, which the command line writes into the same folder at the end of a search."""
 
 FREE_KEYS = ("description", "expect.accept", "expect.ignore", "expect.verdict")
 """These may change, as they may for `chaosctl check`."""
@@ -57,8 +58,8 @@ LEFTOVER_TIMEOUT_S = 70.0
 """The instances of a killed search end by themselves within this time."""
 
 
-class Origin(msgspec.Struct, kw_only=True):
-    """The content of origin.json."""
+class PlanInputs(msgspec.Struct, kw_only=True):
+    """The content of resume.json."""
 
     settings: dict[str, str]
     sources: dict[str, str]
@@ -76,7 +77,7 @@ class SavedSearch:
         chosen = {"--only": sorted(options.only), "--thorough": options.is_thorough}
         self._settings = dict(_digests(as_written(experiment) | chosen | {"--occurrences": options.max_occurrences}))
         self._earlier_warm_up: WarmUp | None = None
-        self._unsaved_origin: Origin | None = None
+        self._unsaved_inputs: PlanInputs | None = None
         self._locks = ExitStack()
 
     def close(self) -> None:
@@ -102,18 +103,18 @@ class SavedSearch:
         """
         runs = runs_of(safe_join(results, safe_name(self._experiment.name)))
         folder = next((run for run in reversed(runs) if (run / SEARCH_FILE).exists()), None)
-        if folder is None or (content := read_json(safe_join(folder, ORIGIN_FILE))) is None:
+        if folder is None or (content := read_json(safe_join(folder, RESUME_FILE))) is None:
             return False
-        origin = validate_json(folder / ORIGIN_FILE, content, Origin)
+        inputs = validate_json(folder / RESUME_FILE, content, PlanInputs)
         self.claim(folder)
         _wait_for_instances(folder)
-        changed = sorted({key for key, _ in origin.settings.items() ^ self._settings.items()})
-        for name, digest in origin.sources.items():
+        changed = sorted({key for key, _ in inputs.settings.items() ^ self._settings.items()})
+        for name, digest in inputs.sources.items():
             if _file_digest(self._file.parent / name) != digest:
                 changed.append(name)
         self._refuse([f"{name} differs" for name in changed])
         self.record = read_search(folder) or self.record
-        self._earlier_warm_up = origin.warm_up
+        self._earlier_warm_up = inputs.warm_up
         return True
 
     def note_warm_up(self, warm_up: WarmUp) -> None:
@@ -121,15 +122,15 @@ class SavedSearch:
         if self._earlier_warm_up:
             self._refuse(list(changes_between(self._earlier_warm_up, warm_up)))
         else:
-            self._unsaved_origin = Origin(settings=self._settings, sources=self._sources(), warm_up=warm_up)
+            self._unsaved_inputs = PlanInputs(settings=self._settings, sources=self._sources(), warm_up=warm_up)
 
     def save(self, search: Search) -> None:
         if self.folder:
             search.file = os.path.relpath(self._file.parent.resolve() / self._file.name, self.folder.resolve())
             write_json(self.folder / SEARCH_FILE, search)
-            if self._unsaved_origin:
-                write_json(self.folder / ORIGIN_FILE, self._unsaved_origin)
-                self._unsaved_origin = None
+            if self._unsaved_inputs:
+                write_json(self.folder / RESUME_FILE, self._unsaved_inputs)
+                self._unsaved_inputs = None
 
     def read_trials(self, entry: SearchRun) -> tuple[WarmUp, dict[str, Judgement]]:
         """Return the warm-up of a run, and the last record of each trial that counts. A damaged run has none."""
