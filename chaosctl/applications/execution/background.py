@@ -196,7 +196,10 @@ class Background:
         return watch
 
     async def _watch_after_draining(self, tables: set[str], length_ns: int) -> Watch:
-        """Work that falls into every reference run and then ends would look like work that later requests have lost."""
+        """Return a watch from after a program has worked these tables off.
+
+        If that work fell into every reference run and then ended, later requests would seem to have lost it.
+        """
         calm_count = 0
         while True:
             watch = await self.watch_for(set(), length_ns)

@@ -211,7 +211,8 @@ class ChangeWatcher:
             yield change
 
     def _flatten(self, flattener: Flattener, table: str, old: Row | None, new: Row | None) -> Change | None:
-        """A wait for late work reads the same rows again and again. Since `begin`, the sets of IDs have only grown."""
+        """Return the change of a row, from a cache, because a wait for late work reads the same rows many times."""
+        # Since `begin`, the sets of IDs have only grown, so their sizes identify them.
         key = table, repr((old, new)), len(flattener.own_ids), len(flattener.all_ids), len(flattener.unsettled_ids)
         if key not in self._flattened:
             if len(self._flattened) > MAX_CHANGES:
@@ -360,7 +361,7 @@ class _Server:
             yield from ((table, dict(zip(self.layouts[table].columns, row, strict=False))) for _key, row in rows)
 
     def changed_rows(self) -> Iterator[_ChangedRow]:
-        """An update may move a row into another part."""
+        """Yield the rows that differ since `begin`. They are paired by key, because an update may change their part."""
         old = _rows_by_key(self.parts_before)
         new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
         for table, key in sorted(old.keys() | new.keys()):

@@ -206,7 +206,7 @@ class TrialClient:
 
     @contextmanager
     def pausing(self, message: LabelledMessage) -> Iterator[None]:
-        """The time for which the runner keeps a message waiting is no silence."""
+        """Surround the time for which the runner keeps a message waiting, so that it does not count as silence."""
         is_activity = not self.is_background(message)
         self._paused_count += is_activity
         try:

@@ -118,7 +118,8 @@ class Failover:
     async def _leads_after_one_error(self, node: str) -> bool:
         """Reset one of its polls. A false leader may exit at the next error, as in redbeat#208, and so hide its bug."""
         client, since_ns = self._client, self._clock.now_ns()
-        for poll in sorted(self.replicas.polls_of_standby(self._service))[-1:]:
+        if polls := self.replicas.polls_of_standby(self._service):
+            poll = max(polls)  # Any would do, but a repetition must choose the same.
             when = When.model_validate({"from": node, "to": poll.dest, "message": poll.label})
             reset = self.schedule.add(Reset(name=self.fault.name, when=when))
             await self._let_work_end()

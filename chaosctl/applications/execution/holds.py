@@ -71,17 +71,20 @@ class Hold:
 
     async def wait(self) -> None:
         """In a trial of one request: wait for what `until` names."""
-        for held in self.messages()[:1]:
-            if self._trial.until == "recovery":
-                await self._outlast_recovery(held)
-            elif held.is_answer:
-                await self._outlast_wait_for_answer(held)
-            else:
-                await self._outlast_call(held)
+        messages = self.messages()
+        if not messages:
+            return
+        held = messages[0]
+        if self._trial.until == "recovery":
+            await self._outlast_recovery(held)
+        elif held.is_answer:
+            await self._outlast_wait_for_answer(held)
+        else:
+            await self._outlast_call(held)
 
     def release(self) -> None:
-        for held in self.messages()[:1] if self._trial.until else ():
-            self._held_s = round((self._clock.now_ns() - held.time_ns) / NS_PER_S, 1)
+        if self._trial.until and (messages := self.messages()):
+            self._held_s = round((self._clock.now_ns() - messages[0].time_ns) / NS_PER_S, 1)
         self.is_released.set()
 
     async def wait_for_answers(self) -> None:
@@ -200,7 +203,7 @@ class Hold:
             self._not_outlasted = f"{caller} gave up, but sent {callee} no retry or compensation {within}"
 
     def _hold_retry(self, message: LabelledMessage, held: LabelledMessage) -> None:
-        """A caller may retry for ever. So one gets through while there is still time for the rest."""
+        """Hold a retry of the held call too. A caller may retry for ever, so one gets through at half time."""
         if self._trial.until != "compensation" or self._client.kind_of(message) != self._client.kind_of(held):
             return
         has_time = message.time_ns - held.time_ns < self._timeout_ns // 2
@@ -209,7 +212,10 @@ class Hold:
             message.faults |= held.faults
 
     def _has_given_up(self) -> bool:
-        """A caller may only answer its client, and leave its connection open, as with gRPC or `Promise.race`."""
+        """Return whether the caller has closed its connection, or has answered its client without this call.
+
+        The latter counts because the connection stays open with gRPC or `Promise.race`.
+        """
         held = self.messages()
         is_awaited = self._client.kind_of(held[0]) not in self._step.background_work
         return all(each.is_abandoned for each in held) or (is_awaited and any(each.response for each in self._replies))

@@ -130,8 +130,8 @@ class Injector:
             nursery.start_soon(send)
             await self._clock.wait_while(lambda: not (self._replies or self._has_begun))
             await self._wait_for_trigger()
-            for held in self._hold.messages()[:1]:
-                await failover.during_hold(held)
+            if held := self._hold.messages():
+                await failover.during_hold(held[0])
             failover.end()
             self._release()
 
@@ -217,7 +217,7 @@ class Injector:
 
 
 def _of_other_nodes(held: list[LabelledMessage], messages: list[LabelledMessage]) -> list[LabelledMessage]:
-    """Another replica may take the first request's job over, even before the second request is sent."""
+    """Return the messages without those of the stalled node. They show a replica that takes its job over."""
     stalled = {each.dest if each.is_answer else each.source for each in held}
     return [each for each in messages if stalled.isdisjoint([each.source, each.dest])]
 
@@ -232,7 +232,7 @@ def _has_overtaken(held: list[LabelledMessage], during_hold: list[LabelledMessag
 
 
 def _reads_next(held: list[LabelledMessage], later: list[LabelledMessage]) -> bool:
-    """Behind a held answer, the second request's read may have waited for the connection, and got it next."""
+    """Return whether a read follows a held answer at once: the second request has then got the shared connection."""
     return any(each.is_answer for each in held) and any(each.reads and not each.writes for each in later[:1])
 
 

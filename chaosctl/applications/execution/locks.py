@@ -74,7 +74,7 @@ async def find_lock(
 
 
 def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
-    """The lease on a job keeps no other request out."""
+    """Return the tables and keys of job queues. A lease there is no lock, because it keeps no other request out."""
     polled = set(warm_up.polled if request.is_async else ())
     return polled.union(*(each.writes for each in request.messages if not polled.isdisjoint(each.writes)))
 

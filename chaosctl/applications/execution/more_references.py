@@ -199,7 +199,8 @@ class MoreReferences:
         """Observe a takeover of each program. If these steps give it no work, another step shows what it writes."""
         for program in self.replicas.first_active:
             jobs = [step for step in self.harness.steps() if program in {each.source for each in step.background_work}]
-            for step in [each for each in jobs if each in steps] or jobs[:1]:
+            own_jobs = [step for step in jobs if step in steps]
+            for step in own_jobs or jobs[:1]:
                 if (program, step) not in self._taken_over:
                     self._taken_over.add((program, step))
                     self.health.last_fault = None  # The replicas that met it are restarted.

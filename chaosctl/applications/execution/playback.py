@@ -63,7 +63,7 @@ class Step:
 
     @property
     def is_last(self) -> bool:
-        """If so, the scenario can have its answer at once. Otherwise it would only wait for the next one instead."""
+        """Whether no step follows, so that the scenario can have its answer before the work in the background ends."""
         return self is self.scenario.steps[-1]
 
     @property

@@ -49,7 +49,10 @@ class Replicas:
             self._learn_leases(name, calls)
 
     def _learn_roles(self, name: str, calls: list[LabelledMessage]) -> None:
-        """One of several equal consumers may get all jobs too. But only a leader polls in another way than the rest."""
+        """Note which replica has done all jobs, and whether the others are standbys.
+
+        One of several equal consumers may get all jobs too, but only a leader polls in another way than the rest.
+        """
         client = self.harness.client
         jobs = {kind for step in self.harness.steps() for kind in step.background_work}
         workers = {each.source for each in client.without_background(calls) if client.kind_of(each) in jobs}
@@ -107,11 +110,14 @@ class Replicas:
             return {each.source for each in client.messages_since(since_ns) if client.kind_of(each) in polls}
 
         await client.clock.wait_while(lambda: bool(polls) and not pollers(), timeout_ns=2 * self.harness.work_pause_ns)
-        return sorted(nodes, key=pollers().__contains__, reverse=bool(self.active_polls[name]))
+        active = pollers() if self.active_polls[name] else set(nodes) - pollers()
+        return sorted(nodes, key=lambda node: node not in active)
 
     async def aimed_at_one(self, fault: FaultTable) -> FaultTable:
         """Return a fault that hits only the active replica. With `when`, its message chooses one."""
-        for key in () if fault.when else ("target", "source"):
+        if fault.when:
+            return fault
+        for key in ("target", "source"):
             if (name := str(getattr(fault, key, ""))) in self._programs:
                 return fault.model_copy(update={key: (await self.active_first(name))[0]})
         return fault

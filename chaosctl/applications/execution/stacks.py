@@ -51,6 +51,8 @@ class StackWatcher:
         traces = []
         for name, nodes in self._client.system.replicas().items():
             service = self._client.system.services[name]
-            for node in () if service.kind or service.stub else nodes:
+            if service.kind or service.stub:
+                continue
+            for node in nodes:
                 traces += stack_traces(start.lines_until(end, node), name)
         return [trace for trace in traces if trace not in self._usual]

@@ -175,8 +175,8 @@ class WarmUpRun:
         detached = set().union(*map(self._detached_kinds, observations))
         if detached.isdisjoint(visible.intersection(step.commits)):  # Then a key that expires is the only result.
             visible |= detached & set().union(*map(self._expiring_kinds, observations))
-        step.work = list(filter(visible.__contains__, step.commits))
-        step.background_work = list(filter(detached.__contains__, step.work))
+        step.work = [kind for kind in step.commits if kind in visible]
+        step.background_work = [kind for kind in step.work if kind in detached]
         pause_ns = round(PAUSE_FACTOR * self._pause_in_work_ns(caused, commits))
         step.quiet_ns = max(AFTERMATH_NS, pause_ns) if step.is_async else QUIET_NS
         if len(observations) > 1:  # One reference run may have met a stall.
@@ -369,7 +369,7 @@ class WarmUpRun:
                 await self._learn_overtaking(later, step)
 
     async def _learn_overtaking(self, later: Step, step: Step) -> None:
-        """A request that usually writes nothing may do so if it comes first. Learn its messages then."""
+        """Learn the messages of `later` when it overtakes `step`, because it may write only in that order."""
         request = self._warm_up.request(later.name)
         if (later.commits and request.writes) or request.messages_if_first or later.is_safe:
             return
