@@ -199,13 +199,10 @@ class ChangeWatcher:
             if service in self._redises:
                 change = self._changed_key(flattener, old, new)
             elif change := self._flatten(flattener, self._name(service, table), old, new):
-                change.traits = _which_row(self._servers[service].layouts[table], old, new, fields) | change.traits
-                for column, target in self._servers[service].layouts[table].references.items():
-                    if new and column in change.cells:
-                        before, after = map(_as_reference, change.cells[column])
-                        is_new = (bare_name(target), str(new[column])) in new_keys
-                        change.cells[column] = before, NEW_ROW if is_new else after
-                        change.cells.pop(f"{column}.step", None)
+                layout = self._servers[service].layouts[table]
+                change.traits = _which_row(layout, old, new, fields) | change.traits
+                if new:
+                    _mark_foreign_keys(change, layout, new, new_keys)
             if change and new:
                 self.stages.describe(change, self._row_name(service, table, new), new, flattener)
             yield change
@@ -255,11 +252,14 @@ class ChangeWatcher:
         return self._client.name_of(mask_name(self.flattener().without_ids(str(row["key"]), "{id}").encode()))
 
     def _changed_key(self, flattener: Flattener, old: Row | None, new: Row | None) -> Change | None:
+        """Return the change of a Redis key. An expiry that only moves on with the clock is no change."""
         row = new or old or {}
         old_s, expires_s = (float(str(each["expires"])) for each in (old or row, row))
-        is_renewed = old_s and -1 < expires_s - old_s < LONG_STEP_S  # That only follows the clock.
-        old = old and {**old, "expires": _expiry(expires_s if is_renewed else old_s)}
-        new = new and {**new, "expires": _expiry(expires_s)}
+        is_renewed = old_s and -1 < expires_s - old_s < LONG_STEP_S  # Rounding may move it back by up to a second.
+        if old:
+            old = {**old, "expires": _expiry(expires_s if is_renewed else old_s)}
+        if new:
+            new = {**new, "expires": _expiry(expires_s)}
         change = flattener.change("redis", self._key_name(row), old, new)
         if change:
             change.expires = bool(expires_s)
@@ -299,6 +299,16 @@ def _with_updates(
         if not layouts[table].key:
             pairs = flattener.paired([old for old, _new in pairs if old], [new for _old, new in pairs if new])
         yield from ((table, old, new) for old, new in pairs)
+
+
+def _mark_foreign_keys(change: Change, layout: TableRows, row: Row, new_keys: set[tuple[str, str]]) -> None:
+    """Replace each foreign key in a change by the row that it means, so that it is not compared like a counter."""
+    for column, target in layout.references.items():
+        if column in change.cells:
+            before, after = map(_as_reference, change.cells[column])
+            is_new = (bare_name(target), str(row[column])) in new_keys
+            change.cells[column] = before, NEW_ROW if is_new else after
+            change.cells.pop(f"{column}.step", None)
 
 
 def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict[str, set[str]]) -> dict[str, str]:

@@ -16,7 +16,7 @@ import trio
 from chaosctl.applications.execution.branches import Branches
 from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, Step
+from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, SentStep, Step
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, ReferenceRunEnded, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
@@ -32,6 +32,9 @@ from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_MS
 
 REFERENCE_RUN_COUNT = 3
+
+MAX_ATTEMPTS = 3
+"""For one reference run, because an error may come from a dead connection that an earlier fault left in a pool."""
 
 MIN_WORK_PAUSE_NS = 500 * NS_PER_MS
 
@@ -63,13 +66,16 @@ class WaitingIterations(NamedTuple):
 
     async def finish(self, replies: Sequence[Reply]) -> list[str] | None:
         """Let the scenarios go on with these replies. Return the last output of one that fails by itself, or None."""
-        sent = list(zip(self.steps, self.requests, replies, strict=True))
-        for number, playback in enumerate(self.playbacks):
-            own = sorted(sent, key=lambda each: each[0].number) if len(self.playbacks) == 1 else [sent[number]]
-            step, request, reply = own[0]
-            request.respond(reply.response)
-            raced = own[-1] if own[-1][0] is not step else None
-            if not await playback.finish(after=step, raced=raced) and playback.iteration:
+        sent = [SentStep(*parts) for parts in zip(self.steps, self.requests, replies, strict=True)]
+        if len(self.playbacks) == 1:  # One user has sent all requests, perhaps in another order than the scenario's.
+            sent_by_user = [sorted(sent, key=lambda each: each.step.number)]
+        else:
+            sent_by_user = [[each] for each in sent]
+        for playback, own in zip(self.playbacks, sent_by_user, strict=True):
+            first, last = own[0], own[-1]
+            first.request.respond(first.reply.response)
+            raced = None if last.step is first.step else last
+            if not await playback.finish(after=first.step, raced=raced) and playback.iteration:
                 return playback.iteration.last_output()
         return None
 
@@ -135,32 +141,30 @@ class Harness:
 
     async def take(self, steps: Sequence[Step], race: Race | None) -> ObservedRun:
         """Make one more reference run. Raises Diverged."""
-        observation = await self.observe_iteration(steps, race)
-        self.add(self.redacted(steps, race, observation))
-        return observation
+        run = await self.observe_iteration(steps, race)
+        self.add(self.redacted(steps, race, run))
+        return run
 
     async def observe_iteration(self, steps: Sequence[Step], race: Race | None) -> ObservedRun:
         """Observe these steps of a new iteration. Raises Diverged."""
-        for _ in range(
-            REFERENCE_RUN_COUNT
-        ):  # An error may come from a dead connection that an earlier fault left in a pool.
+        for _ in range(MAX_ATTEMPTS):
             async with self.iterations_at(steps, race) as iterations:
-                observation = await self.observe(steps, iterations.requests)
-            if not any(reply.is_error for reply in observation.replies):
+                run = await self.observe(steps, iterations.requests)
+            if not any(reply.is_error for reply in run.replies):
                 break
-        first = observation.replies[0]
+        first = run.replies[0]
         if first.status != steps[0].status and steps[0].number <= steps[-1].number:
             raise Diverged(f"{steps[0].name} got {first.status}", is_refusal=first.row.refused)
-        return observation
+        return run
 
-    def redacted(self, steps: Sequence[Step], race: Race | None, observation: ObservedRun) -> ReferenceRun:
+    def redacted(self, steps: Sequence[Step], race: Race | None, run: ObservedRun) -> ReferenceRun:
         return ReferenceRun(
             requests=[step.name for step in steps],
             race=race,
-            answers=[self.answer_of(reply) for reply in observation.replies],
-            changes=self.redactor.redact(observation.changes),
-            first_changes=self.redactor.redact(observation.first_changes),
-            has_stages=observation.has_stages,
+            answers=[self.answer_of(reply) for reply in run.replies],
+            changes=self.redactor.redact(run.changes),
+            first_changes=self.redactor.redact(run.first_changes),
+            has_stages=run.has_stages,
         )
 
     def add(self, reference_run: ReferenceRun) -> None:
@@ -178,9 +182,9 @@ class Harness:
         with suppress(Diverged):
             async with self.iterations_at(steps, race) as iterations:
                 due_ns = self._clock.now_ns() + held_ns
-                observation = await self.observe(steps[::order], iterations.requests[::order])
+                run = await self.observe(steps[::order], iterations.requests[::order])
                 await self._clock.sleep_until(due_ns)
-                return await iterations.finish(observation.replies[::order]) is None and not iterations.has_given_up
+                return await iterations.finish(run.replies[::order]) is None and not iterations.has_given_up
         return False
 
     async def observe(

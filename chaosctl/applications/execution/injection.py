@@ -168,19 +168,23 @@ class Injector:
             nursery.start_soon(send, FIRST)
             await self._clock.wait_while(lambda: not self._has_begun and FIRST not in replies)
             await self._wait_for_trigger()
+
+            # The first request is held. Its lock may now expire, or another replica may take over.
             stalled_ns = self._clock.now_ns()
             await self._hold.outlast_lock()
             held = self._hold.messages()[:1]
             if failover and held:
                 await failover.during_hold(held[0])
             of_rivals = _of_other_nodes(held, self._client.activity_since(stalled_ns))
-            held_ns = self._clock.now_ns()
+
+            second_sent_ns = self._clock.now_ns()
             if self._has_begun:
                 nursery.start_soon(send, SECOND)
-                await self._wait_for_second(replies, held_ns)
-                await self._hold.let_through(self._steps[SECOND], held_ns, lambda: SECOND in replies)
-            during_hold = self._client.activity_since(held_ns)
+                await self._wait_for_second(replies, second_sent_ns)
+                await self._hold.let_through(self._steps[SECOND], second_sent_ns, lambda: SECOND in replies)
+            during_hold = self._client.activity_since(second_sent_ns)
             has_overtaken = _has_overtaken(held, during_hold, is_answered=SECOND in replies)
+
             released_ns = self._clock.now_ns()
             if failover:
                 failover.end()

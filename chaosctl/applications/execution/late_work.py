@@ -3,14 +3,14 @@
 There is one rule: read the changes and ask the oracle again, until it says "done" and nothing is pending, or until
 nothing has changed for long enough. Work is *pending* if a queue has grown, or a job is unfinished in a polled table.
 
-    so far                          long enough
-    right, but work is pending      the `settle` time, because that work may repeat something
-    wrong, and work is pending      `recovery_timeout`: two unfinished jobs may look like a doubled one
-    work is missing                 `expect.deadline`. Without one: `recovery_timeout` if the table is polled,
-                                    and else the `settle` time
-    a state is unfinished           the same, and `recovery_timeout` in any table: recovery may poll rarely
-    undone, with a new status       the `settle` time, or more in a polled table: "cancelling" may become "cancelled"
-    wrong in another way            the `settle` time
+    so far (the first line that fits)       long enough
+    work is missing, and has a deadline     `expect.deadline`
+    the file has `[expect.pending]`         `recovery_timeout` while that counts work, and else the `settle` time
+    wrong, and work is pending              `recovery_timeout`: two unfinished jobs may look like a doubled one
+    missing, and a timer may finish it      `recovery_timeout`, because a sweeper may poll rarely
+    missing, with work in the background    three times the `settle` time
+    a new status in a polled table          the same, because "cancelling" may become "cancelled"
+    anything else                           the `settle` time
 
 One bug often makes dozens of trials wait. So a search gives each cause that time only once.
 """
@@ -95,8 +95,8 @@ class LateWork:
         self._observation = await self.attempts.read()
 
         so_far = replace(self.trial, observation=self._observation, waiting=replace(self._waiting, in_doubt=in_doubt))
-        step = next_step(so_far, harness.reference, may_wait=True)
-        self._reason = step if isinstance(step, Wait) else Wait()  # The oracle does not see the backlog.
+        advice = next_step(so_far, harness.reference, may_wait=True)
+        self._reason = advice if isinstance(advice, Wait) else Wait()  # The oracle does not see the backlog.
         if not self._expect.pending:
             backlog |= dict.fromkeys(self._reason.unfinished_jobs, 1)
         pending = self._observation.read_error or next(self._signs_of_pending_work(backlog), "")

@@ -8,7 +8,7 @@ Locks are written in many ways: SET with PX, SETNX and EXPIRE, a script, a row w
     api -> redis: DEL lock:*        and writes the first thing again
 
 If the traffic has that shape, one more reference run reads the data before each write in the middle. The key or row is
-a lock if it has a time then, and is given back in the end.
+a lock if it has a time then, and keeps no other request out in the end.
 """
 
 import time
@@ -18,6 +18,7 @@ from functools import partial
 from typing import NamedTuple
 
 import trio
+from msgspec.structs import replace
 
 from chaosctl.applications.execution.changes import FLEETING_S
 from chaosctl.applications.execution.harness import Harness
@@ -54,23 +55,33 @@ class _Reading(NamedTuple):
 async def find_lock(
     harness: Harness, step: Step, request: KnownRequest, messages: list[UsualMessage]
 ) -> KnownLock | None:
-    """`messages` include those after the answer, where a lock may be released. Raises Diverged."""
+    """Return the lock of a request, or None. Raises Diverged.
+
+    `messages` include those after the answer, because a lock may be released only then.
+    """
     writes = list(_enclosed_writes(messages, _queues(request, harness.reference.warm_up)))[:MAX_READINGS]
     if not writes:
         return None
     readings, end = await _read_before(writes, step, harness)
-    locks = {number: _lock_among(writes[number].around, readings[number], end) for number in sorted(readings)}
-    if not (lock := next(filter(None, locks.values()), None)):
+    lock = None
+    under_lock: list[int] = []  # Positions in `writes`.
+    for number in sorted(readings):
+        if held := _lock_among(writes[number].around, readings[number], end):
+            lock = lock or held
+            under_lock.append(number)
+    if lock is None:
         return None
-    inside = [number for number, each in locks.items() if each]
-    if len(inside) > 1 and writes[inside[-1]].message.writes == [lock.name]:  # It is the release.
-        inside.pop()
-    likeliest = [number for number in inside if writes[number].follows_read] or inside[::-1]
-    lock.guarded = [writes[number].message for number in likeliest[:MAX_GUARDED_WRITES]]
-    lock.tokens = sorted(
-        {token for number in likeliest[:MAX_GUARDED_WRITES] for token in _tokens(lock, readings[number], end)}
-    )
-    return lock
+    ends_with_release = len(under_lock) > 1 and writes[under_lock[-1]].message.writes == [lock.name]
+    if ends_with_release:
+        under_lock.pop()
+
+    # A lock mostly guards a read and the write that relies on it. Without such a pair, take the last writes.
+    after_read = [number for number in under_lock if writes[number].follows_read]
+    guarded = (after_read or under_lock[::-1])[:MAX_GUARDED_WRITES]
+    tokens: set[tuple[str, str]] = set()
+    for number in guarded:
+        tokens.update(_fencing_tokens(lock, readings[number], end))
+    return replace(lock, guarded=[writes[number].message for number in guarded], tokens=sorted(tokens))
 
 
 def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
@@ -80,6 +91,7 @@ def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
 
 
 def _enclosed_writes(messages: list[UsualMessage], queues: set[str]) -> Iterator[_Write]:
+    """Yield the writes that a program makes after it has committed something, and before it writes that again."""
     calls = [each for each in messages if not (each.is_answer or each.is_delivery)]
     for program in dict.fromkeys(each.source for each in calls):
         yield from _enclosed_writes_of([each for each in calls if each.source == program], queues)
@@ -129,8 +141,8 @@ async def _read_before(writes: list[_Write], step: Step, harness: Harness) -> tu
     async with harness.iterations_at([step], None) as iterations:
         await client.wait_for_quiet()
         with client.watching(hold):
-            observation = await harness.observe([step], iterations.requests)
-    return readings, _Reading(observation.changes, watcher.new_times_s(), time.time(), written_s)
+            run = await harness.observe([step], iterations.requests)
+    return readings, _Reading(run.changes, watcher.new_times_s(), time.time(), written_s)
 
 
 def _lock_among(names: set[str], held: _Reading, end: _Reading) -> KnownLock | None:
@@ -139,11 +151,19 @@ def _lock_among(names: set[str], held: _Reading, end: _Reading) -> KnownLock | N
         name = next((each for each in sorted(names) if is_among(table, [each])), None)
         if name is None:
             continue
-        lasts_s = round(time_s - held.written_s.get(name, held.at_s), 1) if time_s > held.at_s else 0
-        # An idempotency key is a lock at first, and then keeps the result for much longer.
-        last_s = end.times_s.get((table, path))
-        has_ended = last_s is None or (lasts_s and not end.at_s < last_s < time_s + FLEETING_S)
-        if has_ended or _filled_cells(table, held) - _filled_cells(table, end):
+        is_expiry = time_s > held.at_s
+        taken_s = held.written_s.get(name, held.at_s)
+        lasts_s = round(time_s - taken_s, 1) if is_expiry else 0
+
+        final_time_s = end.times_s.get((table, path))
+        is_released = final_time_s is None
+        if final_time_s is not None and lasts_s:
+            has_expired = final_time_s <= end.at_s
+            # An idempotency key is a lock at first, and then keeps the result for much longer.
+            keeps_result = final_time_s >= time_s + FLEETING_S
+            is_released = has_expired or keeps_result
+        is_holder_cleared = bool(_filled_cells(table, held) - _filled_cells(table, end))
+        if is_released or is_holder_cleared:
             return KnownLock(name=name, lasts_s=lasts_s)
     return None
 
@@ -153,24 +173,26 @@ def _filled_cells(table: str, reading: _Reading) -> set[str]:
     return {path for row in rows for path, (old, new) in row.cells.items() if new and not old}
 
 
-def _tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[tuple[str, str]]:
+def _fencing_tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[tuple[str, str]]:
     """Yield the counters that were drawn before a guarded write, and that this write can be checked against.
 
     Another program may do the write. So the data tells which tables it changes, and not the traffic.
     """
     so_far = [(row.table, row.cells) for row in held.changes]
     guarded = [row.table for row in end.changes if (row.table, row.cells) not in so_far]
+    # A new row counts nothing, unless it is the lock itself.
     rows = [
         row for row in held.changes if (row.store, row.verb) != ("table", "new") or is_among(row.table, [lock.name])
     ]
     for row in rows:
         is_near = row.table in guarded or is_among(row.table, [lock.name])
         for path, (_old, new) in row.cells.items():
-            if row.step_at(path) == 1 and (is_near or _iterations(new, row, end.changes)):
+            if row.step_at(path) == 1 and (is_near or _cells_with(new, row, end.changes)):
                 yield row.table, path
-                yield from _iterations(new, row, [each for each in rows if each.table in guarded])
+                yield from _cells_with(new, row, [each for each in rows if each.table in guarded])
 
 
-def _iterations(number: Cell, counter: Change, rows: list[Change]) -> list[tuple[str, str]]:
+def _cells_with(number: Cell, counter: Change, rows: list[Change]) -> list[tuple[str, str]]:
+    """Return the table and the path of each cell that has the number of this counter, outside its own table."""
     others = (row for row in rows if row.table != counter.table)
     return [(row.table, path) for row in others for path, (_old, new) in row.cells.items() if new == number]

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from itertools import takewhile
+from typing import NamedTuple
 from uuid import uuid4
 
 import trio
@@ -85,6 +86,14 @@ class Scenario:
         return str(error).format(names.get(error.step, "an earlier request"))
 
 
+class SentStep(NamedTuple):
+    """A step that the runner has sent in its own time, and whose reply the scenario has not got yet."""
+
+    step: Step
+    request: Request
+    reply: Reply
+
+
 class Diverged(Exception):
     """An iteration did not go as the scenario does without faults. The text says how.
 
@@ -152,7 +161,7 @@ class Playback:
             return request
         raise Diverged(f"the scenario did not get as far as {target.name}")
 
-    async def finish(self, *, after: Step, raced: tuple[Step, Request, Reply] | None = None) -> bool:
+    async def finish(self, *, after: Step, raced: SentStep | None = None) -> bool:
         """Pass on all later requests, and return False if the scenario fails by itself.
 
         `raced` is a later step that was sent ahead of its time, with its reply. The scenario gets that reply if it
@@ -161,14 +170,14 @@ class Playback:
         with suppress(Diverged):
             for step in self._scenario.steps[self._scenario.steps.index(after) + 1 :]:
                 request = await self.take(step)
-                if raced and step is raced[0] and not (request and step.is_safe):
-                    if request is None or request.http != raced[1].http:
+                if raced and step is raced.step and not (request and step.is_safe):
+                    if request is None or request.http != raced.request.http:
                         return True  # It has stumbled over the request that came too early.
-                    request.respond(raced[2].response)
+                    request.respond(raced.reply.response)
                 elif request:
                     await self.pass_on(request, step)
             await self.pass_on_the_rest()
-        if self.iteration is None or (raced and raced[0] not in self.requests):
+        if self.iteration is None or (raced and raced.step not in self.requests):
             return True
         return (
             self.iteration.exit_status == 0

@@ -38,7 +38,9 @@ FIRST_MARK = 0xD800
 
 _WORDS = re.compile(r"[^\s/?&=;,\"']+"), re.compile(r"[A-Za-z0-9]+")
 _TOKEN = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f-]{21}|(?<![A-Za-z0-9])(?!\d+\b)[0-9a-f]{8,32}\b")
+"""A UUID, or random hexadecimal digits."""
 _TIME = re.compile(r"(?:\d{4}-\d\d-\d\d.)?\d\d(?:(?::|%3A)\d\d){1,2}(\.\d*[1-9])?[.0]*Z?|\b[12]\d{9}\b(\.\d*[1-9])?")
+"""Such as 2025-01-31T12:00:00Z, 12:00, or seconds since 1970."""
 _BASIC_LOGIN = re.compile(r"Basic ((?:[A-Za-z0-9+/]{4})+(?:[A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?)")
 _FIELDS_IN_TEXT = (
     re.compile(r'name="([^"]{1,100})"[^>]{0,300}?(?:value|content)="([^"]*)"'),
@@ -107,7 +109,7 @@ def learn(transcripts: Sequence[Transcript], step: int, later: int) -> Template:
     sources = _varying([_values_before(transcript, later) for transcript in transcripts])
     places: list[_Place] = []
     for source, values in sources.items():
-        is_known = (source.step, source.is_answer) <= (step, False)
+        is_known = source.step < step or (source.step == step and not source.is_answer)
         while is_known and len(places) < MAX_PLACES and (place := _find_place(source, values, texts)):
             texts = [_marked(text, place, value, len(places)) for text, value in zip(texts, values, strict=True)]
             places.append(place)

@@ -99,7 +99,8 @@ class Replicas:
         if not self.harness.reference.warm_up.services[name].has_standby:
             return set()
         polls = set().union(*(self.polls.get(node, ()) for node in self._programs[name])) - self.active_polls[name]
-        return polls & self._lease_calls[name] or self._standby_polls[name] or polls
+        writing_lease = polls & self._lease_calls[name]
+        return writing_lease or self._standby_polls[name] or polls
 
     async def active_first(self, name: str) -> list[str]:
         """Return the replicas of a program, a standby last. Their polls tell them apart, if anything does."""

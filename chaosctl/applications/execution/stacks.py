@@ -19,7 +19,7 @@ MAX_TRACES = 4
 
 
 class StackWatcher:
-    """Made before the warm-up, so that it can tell the traces that need no fault."""
+    """Reads the logs of programs. It is made before the warm-up, so that it can leave out what needs no fault."""
 
     def __init__(self, client: TrialClient) -> None:
         self._client = client

@@ -83,6 +83,7 @@ class Stages:
 
     def describe(self, change: Change, name: RowName, row: Row, flattener: Flattener) -> None:
         """Add to the change of a row when it began, and the values that it has had since."""
+        # Rows without a primary key share a name. One that still exists is another row, and no version of this one.
         latest = self._latest.get(name, [])
         versions = [(stage, each) for stage, each in self._versions[name] if each == row or each not in latest]
         if versions:

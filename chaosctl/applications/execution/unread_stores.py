@@ -41,7 +41,7 @@ class UnreadStores:
         self._warm_up = warm_up
         self._since_s, self._since_ns = time.time(), harness.client.clock.now_ns()
 
-    async def record(self, observations: Mapping[Step, Sequence[ObservedRun]]) -> None:
+    async def record(self, runs: Mapping[Step, Sequence[ObservedRun]]) -> None:
         warm_up = self._warm_up
         programs = [name for name, each in warm_up.services.items() if each.role in ("api", "worker")]
         files = await self._written_files(self._since_s, {name: [] for name in programs})
@@ -49,7 +49,7 @@ class UnreadStores:
         for step in self._harness.steps():
             request = warm_up.request(step.name)
             request.unread_stores = {
-                **dict(self._unread_services([each.messages for each in observations[step]])),
+                **dict(self._unread_services([each.messages for each in runs[step]])),
                 **dict.fromkeys(self._hidden_tables(request), "has rows that chaosctl's login may not see"),
                 **dict.fromkeys(sorted(files_by_step[step]), "is a SQLite file"),
             }
@@ -59,7 +59,9 @@ class UnreadStores:
                 f"Stores that cannot be read, and that no request was seen to write: {', '.join(others)}."
             )
         warm_up.gaps += self._client.traffic.tls_problems(self._since_ns)
-        for name in await self._sources_of_effects(files) if used else ():
+        if not used:
+            return
+        for name in await self._sources_of_effects(files):
             for request in warm_up.requests:
                 request.unread_stores.pop(name, None)
 
@@ -122,15 +124,17 @@ class UnreadStores:
     async def _files_by_step(self, files: Files) -> defaultdict[Step, set[str]]:
         """Run the scenarios once more, if there are such files. A step that is not reached may write to all."""
         names: defaultdict[Step, set[str]] = defaultdict(lambda: _names(files))
-        for scenario in self._harness.scenarios if files else ():
+        if not files:
+            return names
+        for scenario in self._harness.scenarios:
             with closing(self._harness.start(scenario)) as playback, suppress(Diverged):
                 for step in scenario.steps:
                     if request := await playback.take(step):
                         since_s = time.time()
-                        observation = await self._harness.observe([step], [request])
+                        run = await self._harness.observe([step], [request])
                         await self._client.clock.sleep(self._harness.work_pause_ns if step.commits else 0)  # A worker.
                         names[step] = _names(await self._written_files(since_s, files))
-                        request.respond(observation.replies[0].response)
+                        request.respond(run.replies[0].response)
         return names
 
     # Effects.

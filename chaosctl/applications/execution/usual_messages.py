@@ -1,12 +1,12 @@
 """Finds the messages that a request causes every time, at which a fault can therefore wait for it.
 
-    first reference run                    second reference run
+    first reference run             second reference run
     api -> db: INSERT               api -> db: INSERT          usual
     api -> db: INSERT               api -> db: INSERT          usual: the same kind, with nth = 2
     api -> cache: SET                                          not usual
     worker -> db: SELECT            worker -> db: SELECT       a poll, which the idle application sends too
 
-A poll counts only where it carries the ID of the sampled request. Other messages need no ID. Many have none, such as
+A poll counts only where it carries the ID of the observed request. Other messages need no ID. Many have none, such as
 an ack or a job that names a row by its number.
 """
 
@@ -84,7 +84,7 @@ def _min_counts(reference_runs: Sequence[Messages], client: TrialClient) -> Coun
 
 
 def _with_own_id(reference_run: Messages) -> Messages:
-    """Return the messages with the ID of the sampled request. Late work of older requests has other IDs."""
-    # `request_ns` is when the request that a message belongs to was sent. The sampled request is the newest one.
+    """Return the messages with the ID of the observed request. Late work of older requests has other IDs."""
+    # `request_ns` is when the request that a message belongs to was sent. The observed request is the newest one.
     newest_ns = max((message.request_ns or 0 for message in reference_run), default=0)
     return [message for message in reference_run if message.request_ns == newest_ns]

@@ -4,10 +4,10 @@
 2. Watch the idle application. What it changes and sends by itself, such as a heartbeat or a poll, is ignored later.
 3. Run each scenario three more times, and make a reference run of every step. The writes that all its reference runs
    have in common are its *work*, which trials wait for, unless they also come without a request (`background.py`).
-4. Learn which neighbouring requests can be sent at the same time (`prediction.py`).
+4. Find the locks that expire (`locks.py`), the neighbouring requests that can be sent at the same time
+   (`prediction.py`), and the stores whose changes no trial could see (`unread_stores.py`).
 
-Further instances of a search get the `WarmUpCache` of the first. They make the same reference runs, but wait and probe
-less.
+Further instances of a search get the `WarmUpCache` of the first, so that they wait and probe less.
 """
 
 import re
@@ -64,7 +64,7 @@ class WarmUpRun:
         self._client = harness.client
         self._say = say
         self._warm_up = harness.reference.warm_up
-        self._observations: defaultdict[Step, list[ObservedRun]] = defaultdict(list)
+        self._runs: defaultdict[Step, list[ObservedRun]] = defaultdict(list)
         self._cache = WarmUpCache()
         self._transcripts: list[Transcript] = []
         self._kinds_of_first_run: set[MessageKind] = set()
@@ -108,17 +108,17 @@ class WarmUpRun:
 
         _name_steps(harness.steps())
         for step in harness.steps():
-            harness.redactor.learn([observation.changes for observation in self._observations[step]])
+            harness.redactor.learn([run.changes for run in self._runs[step]])
         for step in harness.steps():
-            for observation in self._observations[step]:
-                harness.add(harness.redacted([step], None, observation))
+            for run in self._runs[step]:
+                harness.add(harness.redacted([step], None, run))
             warm_up.requests.append(await self._describe_request(step))
             await self._find_lock(step)
         self._say("pairing neighbouring requests")
         for scenario in harness.scenarios:
             await self._find_neighbours(scenario)
         self._describe_application()
-        await unread_stores.record(self._observations)
+        await unread_stores.record(self._runs)
         self._cache.idle = self._background.for_other_instances()
         return self._cache
 
@@ -131,9 +131,9 @@ class WarmUpRun:
             try:
                 for step in scenario.steps:
                     if request := await playback.take(step):
-                        observation = await self._observe(step, request)
-                        request.respond(observation.replies[0].response)
-                        self._add_reference_run(step, observation)
+                        run = await self._observe(step, request)
+                        request.respond(run.replies[0].response)
+                        self._add_reference_run(step, run)
                 rest = await playback.pass_on_the_rest()
             except Diverged as error:
                 assert playback.iteration, "only a command can hang"
@@ -149,69 +149,80 @@ class WarmUpRun:
 
     async def _observe(self, step: Step, request: Request) -> ObservedRun:
         """Make a reference run. One per step is read at each commit, but not the first, which may miss late work."""
-        harness, earlier = self._harness, self._observations[step]
+        harness, earlier = self._harness, self._runs[step]
         is_due = bool(earlier) and not any(each.has_stages for each in earlier)
         servers = harness.application.queries.services_that_answer("tables")
         with harness.watcher.stages.watching(servers if is_due else ()):
-            observation = await harness.observe([step], [request], answers_at_once=step.is_last)
-        return observation._replace(has_stages=is_due and harness.watcher.stages.is_complete)
+            run = await harness.observe([step], [request], answers_at_once=step.is_last)
+        return run._replace(has_stages=is_due and harness.watcher.stages.is_complete)
 
-    def _add_reference_run(self, step: Step, observation: ObservedRun) -> None:
-        observations = self._observations[step]
-        observations.append(observation)
-        self._client.learn_labels(observations[0].messages, observation.messages)
-        step.status = observation.replies[0].status
-        if observation.replies[0].outage_status != step.outage_status:
+    def _add_reference_run(self, step: Step, run: ObservedRun) -> None:
+        runs = self._runs[step]
+        runs.append(run)
+        self._client.learn_labels(runs[0].messages, run.messages)
+        step.status = run.replies[0].status
+        if run.replies[0].outage_status != step.outage_status:
             step.outage_status = 0
         self._learn_work(step)
 
     def _learn_work(self, step: Step) -> None:
-        """Update what the reference runs of a step say about its work."""
-        client, observations = self._client, self._observations[step]
+        """Update what the reference runs of a step say about its work, which trials will wait for.
+
+        Its work is the commits that every run has, and whose result a trial can see. For an order, that may be the
+        API's insert and the worker's payment, but not the job that passes through Redis between them.
+        """
+        client, runs = self._client, self._runs[step]
         caused = self._caused_messages(step)
         commits = [[client.kind_of(message) for message in each if message.commits] for each in caused]
         step.commits = [kind for kind in dict.fromkeys(commits[0]) if all(kind in others for others in commits)]
-        visible = set().union(*map(self._visible_kinds, observations))
-        detached = set().union(*map(self._detached_kinds, observations))
-        if detached.isdisjoint(visible.intersection(step.commits)):  # Then a key that expires is the only result.
-            visible |= detached & set().union(*map(self._expiring_kinds, observations))
+
+        visible = set().union(*map(self._visible_kinds, runs))
+        detached = set().union(*map(self._detached_kinds, runs))
+        has_lasting_background_work = any(kind in visible and kind in detached for kind in step.commits)
+        if not has_lasting_background_work:  # Then a key that expires is the worker's only result.
+            visible |= detached & set().union(*map(self._expiring_kinds, runs))
         step.work = [kind for kind in step.commits if kind in visible]
         step.background_work = [kind for kind in step.work if kind in detached]
+
         pause_ns = round(PAUSE_FACTOR * self._pause_in_work_ns(caused, commits))
         step.quiet_ns = max(AFTERMATH_NS, pause_ns) if step.is_async else QUIET_NS
-        if len(observations) > 1:  # One reference run may have met a stall.
-            client.raise_wait_limit(min(self._duration_ns(step, each) for each in observations))
+        if len(runs) > 1:  # One reference run may have met a stall.
+            client.raise_wait_limit(min(self._duration_ns(step, each) for each in runs))
 
     def _pause_in_work_ns(self, reference_runs: list[list[LabelledMessage]], commits: list[list[MessageKind]]) -> float:
         """Return the longest pause that belongs to the work of a step.
 
-        Timers send usual kinds of messages too. Each would make the next reference run longer, which would meet more
-        timers. So reads and repeated commits without an ID count only if all reference runs have them, and only up to a
-        limit.
+        Timers send usual kinds of messages too. Each would make the next run longer, which would meet more timers.
+        So reads and repeated commits without an ID count only if all runs have them, and only up to a limit.
         """
-        usual = reduce(and_, map(Counter, commits))
-        certain_ns = max(self._pause_until_ns(each, Counter(set(usual))) for each in reference_runs)
-        repeats_ns = max(self._pause_until_ns(each, usual) for each in reference_runs)
-        likely_ns = max(repeats_ns, min(map(longest_pause_ns, reference_runs)))
-        return max(certain_ns, min(likely_ns, max(IDLE_NS, self._harness.work_pause_ns / PAUSE_FACTOR)))
+        in_every_run = reduce(and_, map(Counter, commits))
+        first_of_each_kind = Counter(in_every_run.keys())
+        certain_ns = max(self._pause_until_ns(run, first_of_each_kind) for run in reference_runs)
+
+        until_repeats_ns = max(self._pause_until_ns(run, in_every_run) for run in reference_runs)
+        until_any_message_ns = min(longest_pause_ns(run) for run in reference_runs)
+        limit_ns = max(IDLE_NS, self._harness.work_pause_ns / PAUSE_FACTOR)
+        likely_ns = min(limit_ns, max(until_repeats_ns, until_any_message_ns))
+        return max(certain_ns, likely_ns)
 
     def _pause_until_ns(self, messages: list[LabelledMessage], commits: Counter[MessageKind]) -> int:
         """Return the longest pause until these commits, and all messages with an ID, have come."""
         left, end = commits.copy(), 0
         for number, message in enumerate(messages, 1):
             kind = self._client.kind_of(message)
-            if message.ids or (message.commits and left[kind] > 0):
-                left[kind] -= message.commits
+            is_awaited_commit = message.commits and left[kind] > 0
+            if is_awaited_commit:
+                left[kind] -= 1
+            if is_awaited_commit or message.ids:
                 end = number
         return longest_pause_ns(messages[:end])
 
     def _caused_messages(self, step: Step) -> list[list[LabelledMessage]]:
         """Return the messages of each reference run that have an ID, or have come every time and at least twice.
 
-        A reference run that waited for any other would wait for the next tick of a timer, and so make it look like
-        work.
+        A run that waited for any other would wait for the next tick of a timer, and so make it look like work.
         """
-        activities = [self._client.without_background(each.messages) for each in self._observations[step]]
+        activities = [self._client.without_background(each.messages) for each in self._runs[step]]
         usual = set.intersection(*map(self._kinds, activities))
         if len(activities) == 1:  # A label with `*` for a random word is known only after the second reference run.
             usual = set(filter(self._was_in_first_run, usual))
@@ -222,13 +233,13 @@ class WarmUpRun:
     def _was_in_first_run(self, kind: MessageKind) -> bool:
         return any(kind[:2] == old[:2] and common_label(old.label, kind.label) for old in self._kinds_of_first_run)
 
-    def _visible_kinds(self, observation: ObservedRun) -> set[MessageKind]:
+    def _visible_kinds(self, run: ObservedRun) -> set[MessageKind]:
         """Return the messages that may change what trials compare. In Redis, that is a result and no passing job."""
         application, client = self._harness.application, self._client
         queues = (
             set() if application.experiment.expect.effects else set(application.queries.services_that_answer("backlog"))
         )
-        keys = [change for change in observation.changes if change.store == "redis"]
+        keys = [change for change in run.changes if change.store == "redis"]
         lasting = {change.table.replace("{id}", "*") for change in keys if not change.expires}
         has_key_with_id = any("{id}" in change.table for change in keys)
 
@@ -238,31 +249,31 @@ class WarmUpRun:
             is_about_request = has_key_with_id and message.ids and message.writes
             return bool(is_about_request or lasting.intersection(map(client.name_of, message.writes)))
 
-        return self._kinds(filter(is_visible, observation.messages))
+        return self._kinds(filter(is_visible, run.messages))
 
-    def _expiring_kinds(self, observation: ObservedRun) -> set[MessageKind]:
+    def _expiring_kinds(self, run: ObservedRun) -> set[MessageKind]:
         """Return the messages that write a key which expires, but outlasts a trial."""
-        changes = self._harness.reference.without_ignored(observation.changes)
+        changes = self._harness.reference.without_ignored(run.changes)
         keys = {change.table for change in changes if change.expires and not change.is_fleeting}
-        return self._kinds(each for each in observation.messages if keys & set(map(self._client.name_of, each.writes)))
+        return self._kinds(each for each in run.messages if keys & set(map(self._client.name_of, each.writes)))
 
     def _kinds(self, messages: Iterable[LabelledMessage]) -> set[MessageKind]:
         return set(map(self._client.kind_of, messages))
 
-    def _duration_ns(self, step: Step, observation: ObservedRun) -> int:
+    def _duration_ns(self, step: Step, run: ObservedRun) -> int:
         """Return the time from a request to its answer, or to the end of its work."""
-        work_ns = [each.time_ns for each in observation.messages if self._client.kind_of(each) in step.work]
-        return max([observation.replies[0].row.time, *work_ns]) - observation.messages[0].time_ns
+        work_ns = [each.time_ns for each in run.messages if self._client.kind_of(each) in step.work]
+        return max([run.replies[0].row.time, *work_ns]) - run.messages[0].time_ns
 
-    def _detached_kinds(self, observation: ObservedRun) -> set[MessageKind]:
+    def _detached_kinds(self, run: ObservedRun) -> set[MessageKind]:
         """Return the messages that come after the answer, or from a program that nobody has called."""
         client = self._client
-        activity = [(message, client.kind_of(message)) for message in client.without_background(observation.messages)]
+        activity = [(message, client.kind_of(message)) for message in client.without_background(run.messages)]
         called = {kind.dest for each, kind in activity if not each.is_answer and not client.is_server(kind.source)}
         return {
             kind
             for message, kind in activity
-            if message.time_ns > observation.replies[0].row.time
+            if message.time_ns > run.replies[0].row.time
             or (kind.dest if message.is_answer else kind.source) not in called
         }
 
@@ -272,7 +283,7 @@ class WarmUpRun:
         """Test whether the commits that nothing ties to a request also come without one."""
         background, steps = self._background, self._harness.steps()
         tied = set().union(*map(self._tied_kinds, steps))
-        messages = [message for step in steps for each in self._observations[step] for message in each.messages]
+        messages = [message for step in steps for each in self._runs[step] for message in each.messages]
         written = background.possible_ticks(messages)
         ticks = written.keys() - tied - self._cache.tested_ticks
         self._cache.tested_ticks |= ticks
@@ -297,17 +308,17 @@ class WarmUpRun:
             self._kinds(
                 message for message in each.messages if message.ids or message.time_ns <= each.replies[0].row.time
             )
-            for each in self._observations[step]
+            for each in self._runs[step]
         ]
         return set.intersection(*tied)
 
     def _usual_tables(self, step: Step) -> set[str]:
-        return set.intersection(*({change.table for change in each.changes} for each in self._observations[step]))
+        return set.intersection(*({change.table for change in each.changes} for each in self._runs[step]))
 
     def _longest_period_ns(self, kind: MessageKind) -> int:
         """Return the time within which a message comes again, if a timer has sent it since the first reference run."""
         since_ns = min(
-            reference_runs[0].messages[0].time_ns for reference_runs in self._observations.values() if reference_runs
+            reference_runs[0].messages[0].time_ns for reference_runs in self._runs.values() if reference_runs
         )
         seen = [each for each in self._client.messages_since(since_ns) if self._client.kind_of(each) == kind]
         return min(MAX_TICK_WATCH_NS, round(PAUSE_FACTOR * (longest_pause_ns(seen) or IDLE_NS)))
@@ -316,17 +327,17 @@ class WarmUpRun:
 
     async def _describe_request(self, step: Step) -> KnownRequest:
         """Return a step with its usual messages, and note what trials of it will not be able to test."""
-        observations = self._observations[step]
-        if not any(each.has_stages for each in observations):
+        runs = self._runs[step]
+        if not any(each.has_stages for each in runs):
             self._warm_up.notes.append(f"Whether {step.name} can be undone: it could not be read at each commit.")
         if step.outage_status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             self._warm_up.notes.append(f"A success of {step.name}, which gets {step.status} without any fault.")
-        all_messages = [each.messages for each in observations]
+        all_messages = [each.messages for each in runs]
         for kind in unreachable_writes(all_messages, usual_messages(all_messages, self._client), self._client):
             self._warm_up.gaps.append(
                 f"No fault can aim at a write of {step.name}, because its label is never the same: {kind}."
             )
-        usual = usual_messages([_relevant_messages(step, each) for each in observations], self._client)
+        usual = usual_messages([_relevant_messages(step, each) for each in runs], self._client)
         messages = {str(message): message for message in usual}
         resized = [table for table, count in self._rows_of_first_run.items() if count]
         return KnownRequest(
@@ -342,7 +353,7 @@ class WarmUpRun:
 
     async def _find_lock(self, step: Step) -> None:
         request = self._warm_up.request(step.name)
-        messages = usual_messages([each.messages for each in self._observations[step]], self._client)
+        messages = usual_messages([each.messages for each in self._runs[step]], self._client)
         try:
             if step.name not in self._cache.locks:
                 self._cache.locks[step.name] = await find_lock(self._harness, step, request, messages)
@@ -374,9 +385,9 @@ class WarmUpRun:
         if (later.commits and request.writes) or request.messages_if_first or later.is_safe:
             return
         with suppress(Diverged):
-            observation = await self._harness.take([later, step], "together")
-            answered_ns = observation.replies[0].row.time
-            messages = [each for each in observation.messages if each.time_ns <= answered_ns]
+            run = await self._harness.take([later, step], "together")
+            answered_ns = run.replies[0].row.time
+            messages = [each for each in run.messages if each.time_ns <= answered_ns]
             request.messages_if_first = usual_messages([messages], self._client)
 
     def _describe_application(self) -> None:
@@ -423,7 +434,7 @@ def _name_steps(steps: list[Step]) -> None:
         step.name = step.label if number == 1 else f"{step.label} #{number}"
 
 
-def _relevant_messages(step: Step, observation: ObservedRun) -> list[LabelledMessage]:
+def _relevant_messages(step: Step, run: ObservedRun) -> list[LabelledMessage]:
     """Return the messages at which a fault can change the result. Work that no trial can see is left out."""
-    answered_ns = observation.replies[0].row.time
-    return [message for message in observation.messages if step.is_async or message.time_ns <= answered_ns]
+    answered_ns = run.replies[0].row.time
+    return [message for message in run.messages if step.is_async or message.time_ns <= answered_ns]

@@ -38,6 +38,8 @@ A title that only states a difference, as the one above does, or what "the faile
     "it gave up"                      why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`
     "stays"                           why that status is unfinished: `unfinished_paths` in `rules/statuses.py`
 
+Why a difference in rows is only a question is decided by `Tolerances.without_doubtful` in `rules/tolerances.py`.
+
 The files
 ---------
     judge.py              the verdict on one trial

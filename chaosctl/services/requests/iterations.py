@@ -31,7 +31,7 @@ from chaosctl.services.requests.scenario import MAX_REQUESTS, Iteration, Request
 from chaosctl.services.requests.scenario_output import failed_assertion
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
-MAX_ITERATIONS = 16
+MAX_RUNNING_ITERATIONS = 16
 """Each iteration is a process on the machine of the application. Beyond this number, only probes start."""
 
 WARM_UP_ITERATIONS = 3
@@ -133,8 +133,8 @@ class Iterations:
 
     def start(self, invocation: Invocation, node: str) -> None:
         """Start an iteration, unless too many run."""
-        if self.running_count >= MAX_ITERATIONS and not invocation.probe:
-            self.skip(node, f"{MAX_ITERATIONS} iterations of the scenario were still running")
+        if self.running_count >= MAX_RUNNING_ITERATIONS and not invocation.probe:
+            self.skip(node, f"{MAX_RUNNING_ITERATIONS} iterations of the scenario were still running")
             return
         self.running_count += 1
         self.nursery.start_soon(self._run_and_count, invocation, node)

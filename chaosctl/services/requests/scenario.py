@@ -161,7 +161,7 @@ class Iteration:
 
     def is_busy(self) -> bool:
         """Return whether a thread of the scenario runs, or waits for a core, a disk or the guard."""
-        return self._guard.keeps_a_iteration_waiting() or not is_waiting(self._process.pid)
+        return self._guard.keeps_an_iteration_waiting() or not is_waiting(self._process.pid)
 
     def close(self) -> None:
         """End the scenario, with all its processes."""

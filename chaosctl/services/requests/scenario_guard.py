@@ -77,7 +77,7 @@ class ScenarioGuard:
         self._base_addresses.add(base_address)
         return self._starter.submit(popen).result()
 
-    def keeps_a_iteration_waiting(self) -> bool:
+    def keeps_an_iteration_waiting(self) -> bool:
         return self._filter_fd is not None and has_waiting_call(self._filter_fd)
 
     async def answer_calls(self) -> None:

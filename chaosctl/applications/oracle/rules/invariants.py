@@ -429,7 +429,7 @@ def _may_be_maintenance(row: Change, analysis: TrialAnalysis) -> bool:
     fault = analysis.trial.fault
     if fault.get("kind") == "crash":
         if row.verb == "gone":
-            return False
+            return False  # Rows that vanish with a crash were not durable.
         has_program_restarted = analysis.warm_up.role_of(str(fault.get("target"))) != "server"
         if row.verb == "changed" and has_program_restarted:
             return True

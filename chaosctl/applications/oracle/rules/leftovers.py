@@ -79,7 +79,7 @@ class Leftovers:
         if row in self.possible_records:
             return Grade.DOUBTFUL
         if row.verb == "gone" or self._statuses.unfinished_paths(row):
-            return Grade.WRONG
+            return Grade.WRONG  # A deleted row was not restored, or a step was left on its way.
         if row.verb == "changed":
             return self._grade_update(row)
         return self._grade_new_row(row)
@@ -87,7 +87,7 @@ class Leftovers:
     def _grade_abort_record(self, row: Change) -> Grade:
         moved_numbers = [path for path, (old, _new) in row.cells.items() if isinstance(old, float)]
         if not all(self._may_be_version(row, path) for path in moved_numbers):
-            return Grade.WRONG
+            return Grade.WRONG  # The row says "aborted", but one of its amounts has moved.
         # A second status may name the step at which the transaction gave up, or say that the money is still taken.
         has_second_status = self._has_unfinished_text(row) or self._statuses.done_paths(row)
         if moved_numbers or has_second_status or self._may_be_failed_refund(row):
@@ -101,7 +101,7 @@ class Leftovers:
 
     def _grade_new_row(self, row: Change) -> Grade:
         if self._is_surplus_refund(row):
-            return Grade.WRONG
+            return Grade.WRONG  # More was given back than was taken.
         if amount_paths := self._ledger_amounts(row):
             return self._grade_ledger_entry(row, amount_paths)
         if self._is_abort_decision(row) or self._is_barrier(row):
@@ -113,7 +113,7 @@ class Leftovers:
     def _grade_ledger_entry(self, row: Change, amount_paths: set[str]) -> Grade:
         entries = self._work_like(row)
         if not all(_cancel_out(path, entries) for path in amount_paths):
-            return Grade.WRONG
+            return Grade.WRONG  # The entries do not add up to zero, so money has moved.
         # A sum of zero is not enough, because the two halves of a completed transfer cancel out too.
         reversals = self._irregular_like(row)
         if len(entries) == 2 * len(reversals):
