@@ -188,7 +188,7 @@ class ChangeWatcher:
         for name, ids in self._application.effects.items():
             before, after = Counter(self._effects_before.get(name, ())), Counter(ids)
             for listed in (after - before).elements():
-                yield flattener.change("effect", name, None, {"id": listed})
+                yield flattener.new_effect(name, listed)
             for listed in (before - after).elements():
                 yield flattener.change("effect", name, {"id": listed}, None)
 

@@ -135,7 +135,8 @@ class Trials:
         once = fault.model_copy(update={"count": None})
         trial = await self._run_and_record(once, known_causes)
         for _ in range(1, fault.count or 1):
-            if trial.not_injected_reason or self._looks_wrong(trial):
+            is_impossible = trial.not_injected_reason and not trial.is_follow_up
+            if is_impossible or self._looks_wrong(trial):
                 break
             trial = await self._run_and_record(once, known_causes)
         return trial

@@ -50,6 +50,7 @@ class ObservedRun(NamedTuple):
     first_changes: list[Change]
     messages: list[LabelledMessage]
     has_stages: bool = False
+    lacks_effect: bool = False
 
 
 class WaitingIterations(NamedTuple):
@@ -165,6 +166,7 @@ class Harness:
             changes=self.redactor.redact(run.changes),
             first_changes=self.redactor.redact(run.first_changes),
             has_stages=run.has_stages,
+            lacks_effect=run.lacks_effect,
         )
 
     def add(self, reference_run: ReferenceRun) -> None:
@@ -205,7 +207,8 @@ class Harness:
 
         first_changes = changes[0] if steps[0] is not steps[-1] else []
         messages = self.client.messages_since(since_ns)
-        return ObservedRun(replies, changes[-1], first_changes, messages)
+        lacks_effect = self.application.awaits_effects(since_ns)
+        return ObservedRun(replies, changes[-1], first_changes, messages, lacks_effect=lacks_effect)
 
     async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int) -> None:
         """Wait until one of the steps of a reference run causes no more messages."""

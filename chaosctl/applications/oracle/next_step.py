@@ -12,6 +12,7 @@ from typing import Literal, overload
 
 from chaosctl.applications.oracle.judge import find_symptoms
 from chaosctl.applications.oracle.rules.endings import TrialAnalysis
+from chaosctl.applications.oracle.rules.invariants import tests_data
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Change, Trial
@@ -65,7 +66,7 @@ def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = Fa
     if may_wait and (wait := _reason_to_wait(analysis, symptoms[0] if symptoms else None)):
         return wait
 
-    is_undone = bool(trial.answers and analysis.closest and analysis.closest.abort)
+    is_undone = bool(tests_data(trial) and analysis.closest and analysis.closest.abort)
     if not symptoms:
         return Done(is_undone=is_undone)
     worst = symptoms[0]

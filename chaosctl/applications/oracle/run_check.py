@@ -8,7 +8,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.verdict.accounting import unread_stores
+from chaosctl.applications.oracle.verdict.accounting import unread_stores, unreliable_effects
 from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, suspect_of
 from chaosctl.applications.oracle.wording.holds import not_outlasted
 from chaosctl.applications.oracle.wording.symptoms import DEADLINE_ADVICE
@@ -76,8 +76,11 @@ def _why_untested(reference: ReferenceBehavior, injected: list[Trial]) -> str:
     if not injected:
         return f"The trial did not happen: {trials[0].not_injected_reason}."
     requests = [name for trial in injected for name in trial.requests]
-    if gap := next(unread_stores(reference, requests), ""):
-        return gap
+    gaps = list(unread_stores(reference, requests))
+    for name in requests:
+        gaps += unreliable_effects(reference, reference.warm_up.request(name))
+    if gaps:
+        return gaps[0]
     for trial in injected:
         if timer := not_outlasted(trial):
             return f"A hold ended too early. {timer}"

@@ -120,6 +120,8 @@ class ReferenceRun(FrozenRecord, frozen=True, kw_only=True):
     """For two different requests: the changes of the first alone."""
     has_stages: bool = False
     """Whether the servers were read between each two commits."""
+    lacks_effect: bool = False
+    """Whether the wait for a declared effect of an operation was in vain."""
     begins_series: bool = False
     """Whether the programs were restarted for it, because a reference run had differed after a fault."""
 

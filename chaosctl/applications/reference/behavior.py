@@ -267,6 +267,8 @@ class Scope:
 
     def _may_be_late_work(self, change: Change) -> bool:
         """Return whether a worker may have made this change for an earlier request."""
+        if (change.store, change.verb) == ("effect", "gone"):
+            return False  # An effect lists what has happened, so more work can only add to it.
         if change.is_foreign:
             return self._belongs_to_others(change) and not change.is_settled
         may_be_ours = change.verb == "new" or change.table in self.tables or change.has_own_id

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import StrEnum
+from hashlib import blake2b
 from itertools import product
 from math import fsum
 from zlib import crc32
@@ -112,6 +113,14 @@ class Flattener:
             is_settled=is_foreign and ids.isdisjoint(self.unsettled_ids),
             has_own_id=has_own_id,
         )
+
+    def new_effect(self, name: str, listed_id: str) -> Change:
+        """Return the row for one more ID in the list of a declared effect."""
+        change = self.change("effect", name, None, {"id": listed_id})
+        assert change, "a new row is a change"
+        if change.has_own_id:  # Both users of a race become "<id>", which would hide that one has got both effects.
+            change.cells["owner"] = None, blake2b(listed_id.encode(errors="replace"), digest_size=16).hexdigest()
+        return change
 
     def paired(self, gone: Sequence[Row], new: Sequence[Row]) -> list[tuple[Row | None, Row | None]]:
         """Return the old and the new version of each row, for a table without a primary key.

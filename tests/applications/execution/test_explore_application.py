@@ -85,7 +85,7 @@ def test_an_operation_that_ends_in_several_ways_without_a_fault_is_undecided():
         '--set=expect.outcomes={done=["order", "payment"], undone=["order", "payment", "refund"]}',
     )
     assert result["verdict"] == "unknown"
-    assert "only sometimes" in str(result["gaps"])
+    assert "happens 0 to 1 times" in str(result["gaps"])
     assert "[expect.outcomes]" in str(result["not_tested"])
 
 

@@ -9,6 +9,7 @@ from msgspec import structs
 from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.applications.oracle.run_check import Changes
 from chaosctl.applications.oracle.verdict.exploration import judge_exploration
 from chaosctl.applications.records.exploration import PlannedTrial, Search, SearchRun
 from chaosctl.applications.records.trials import KnownRequest, Outage
@@ -321,12 +322,21 @@ def test_this_is_no_gap(run):
 
 
 @pytest.mark.parametrize(
-    ("charges", "gap"), [([1, 0, 1], '"charge" only sometimes'), ([2, 2, 2], '"charge" happens more than once')]
+    ("charges", "gap"), [([1, 0, 1], '"charge" happens 0 to 1 times'), ([2, 2, 2], '"charge" happens more than once')]
 )
 def test_effect_that_is_lost_or_doubled_without_a_fault_prevents_a_pass(charges, gap):
-    result = explore(operation(lambda number: effects(1, charges[number])).fault(effects(1, charges[0])))
-    assert result.verdict == "unknown"
-    assert gap in result.why
+    run = operation(lambda number: effects(1, charges[number])).fault(effects(1, charges[0]))
+    search, check = explore(run), Changes().judge(run.recording())
+    assert search.verdict == check.result == "unknown"
+    assert gap in search.why
+    assert gap in check.why
+
+
+def test_effect_that_no_reference_run_has_got_prevents_a_pass():
+    run = operation(effects(1, 0)).fault(effects(1, 0))
+    in_vain = [structs.replace(each, lacks_effect=True) for each in run.reference_runs]
+    assert explore(run).verdict == "pass"
+    assert explore(replace(run, reference_runs=in_vain)).verdict == "unknown"
 
 
 def test_commit_needs_one_trial_that_has_happened():

@@ -9,6 +9,7 @@ from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.applications.oracle.judge import judge_trial, judge_trials
 from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, ReferenceRun
 from chaosctl.applications.reference.redaction import Redactor
+from chaosctl.applications.reference.rows import Flattener
 from tests.applications.oracle.recordings import (
     CANCEL,
     CONFLICT,
@@ -632,6 +633,10 @@ OTHER_SYMPTOMS = {
         operation(effects(1, 1)).fault([*effects(1, 1), gone("charge", "effect", id=EARLIER_ID)]),
         "harms others: charge",
     ),
+    "so does one whose work may be late": (
+        operation(effects(1, 1)).fault([*effects(1, 1), gone("charge", "effect", id=LATE_ID)]),
+        "harms others: charge",
+    ),
     "a stub is given up": (SHOP.fault([], ERROR, fault=HANG), "pass"),
     "a stub is awaited for ever": (SHOP.fault([], ERROR, fault=HANG, hung_s=30), "hangs: bank"),
     "no recovery": (SHOP.fault([PAID], outage=outage(is_proven=True)), "stuck"),
@@ -819,3 +824,13 @@ def test_a_random_key_without_a_digit_is_compared_like_those_of_the_reference_ru
     run = app(lambda number: [new("objects", acl={f"k{number}Zx9Q": {"read": True}})])
     assert run.fault([new("objects", acl={"kPZxwQ": {"read": True}})]).verdict() == "pass"
     assert run.fault([new("objects", acl={"kPZxwQ": {"read": False}})]).verdict() == "lost: objects"
+
+
+@pytest.mark.parametrize(("charged", "verdict"), [((8, 9), "pass"), ((9, 9), "race: charge")])
+def test_one_of_two_users_must_not_get_the_effects_of_both(charged, verdict):
+    def charges(*users):
+        ids = [f"u{user:a<15}" for user in users]
+        return [Flattener(ids, ids, NOW_S).new_effect("charge", each) for each in ids]
+
+    run = operation(charges).twice(lambda number: charges(10 + number, 20 + number), race="two-users")
+    assert run.race(charges(*charged), race="two-users").verdict() == verdict

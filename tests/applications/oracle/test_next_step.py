@@ -1,6 +1,7 @@
 """The runner learns from one function whether to wait, to sample again, or to stop."""
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -10,7 +11,7 @@ from chaosctl.applications import execution
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.next_step import Done, SampleAgain, Wait, next_step
 from chaosctl.applications.records.trials import Trial
-from tests.applications.oracle.recordings import app, new
+from tests.applications.oracle.recordings import CANCEL, OK, PAY, app, new
 
 ORDER, PAYMENT = new("orders", total=5), new("payments", amount=5)
 SHOP = app([ORDER, PAYMENT])
@@ -37,6 +38,14 @@ def test_wrong_changes_are_first_waited_for_and_then_sampled_again(payments, is_
 def test_missing_work_in_a_polled_table_may_come_from_a_timer():
     wait, _ = steps_for(app([ORDER, PAYMENT], polled=["payments"]).fault([ORDER]))
     assert wait.expects_timer
+
+
+def test_a_race_whose_second_request_was_never_sent_is_done():
+    staged = tuple(msgspec.structs.replace(run, has_stages=True) for run in SHOP.reference_runs)
+    shop = replace(SHOP, reference_runs=staged).with_reference_runs([PAY, CANCEL], [ORDER], race="together")
+    run = shop.race([ORDER, PAYMENT], OK, race="together", not_injected_reason="no such message")
+    reference, [judgement] = judge_trials(run.recording(), ())
+    assert next_step(judgement.trial, reference) == Done(is_undone=False)
 
 
 def test_the_runner_knows_nothing_else_of_the_oracle():

@@ -74,7 +74,7 @@ class WriteCoverage:
                 self._add_left_out(reference.scope(record.requests), reference.without_ignored(record.changes))
         self._add_reference_runs(reference, tested)
         for request in requests:
-            self.gaps += _unreliable_effects(reference, request)
+            self.gaps += unreliable_effects(reference, request)
 
     def _add_requests_without_changes(self, reference: ReferenceBehavior, requests: list[KnownRequest]) -> None:
         without_changes = [request for request in requests if not _compared_changes(reference, request)]
@@ -206,19 +206,21 @@ def unread_stores(reference: ReferenceBehavior, requests: Sequence[str]) -> Iter
             yield f"{request} uses {store}, which {why}. A lost write there would not show. {advice}"
 
 
-def _unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> Iterator[str]:
+def unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> Iterator[str]:
     """Yield a gap for each declared effect that is missing or repeated even without a fault.
 
     Trials are compared with what happens without a fault, so they would take that loss or repetition for right.
     """
+    if any(run.lacks_effect for run in reference.runs if request.name in run.requests):
+        yield f"Even without a fault, {request.name} did not always get all its effects. `chaosctl run` shows which."
     scope = reference.scope([request.name])
     changes_by_run = [scope.own(run.changes) for run in reference.runs_of([request.name])]
     for name, effect in reference.warm_up.effects.items():
         counts = [len(by_kind(changes)["effect", name, "new"]) for changes in changes_by_run]
-        if any(counts) and not all(counts):
+        if len(set(counts)) > 1:
             yield (
-                f'Without a fault, {request.name} has the effect "{name}" only sometimes, so no trial can show its '
-                "loss. Send a request of its own for each way to end."
+                f'Without a fault, "{name}" happens {min(counts)} to {max(counts)} times for one {request.name}, so '
+                "no trial can tell what is right. Send a request of its own for each way to end."
             )
         elif request.is_operation and not effect.may_repeat and max(counts, default=0) > 1:
             yield (
