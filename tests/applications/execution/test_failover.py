@@ -69,6 +69,6 @@ def test_the_token_of_a_new_leader_is_no_finding(kind):
 
 def test_a_lease_that_is_not_outlasted_is_named_with_its_length():
     run_trial("fixed", failover("pause"), ExitCode.PASSED, 'system.environment.LEASE_MS="600000"')
-    judge, _ = judge_trials(read_run(Path("results/fixed/latest").resolve()).recording, [])
-    (remark,) = takeover_remarks(judge.trials, judge.warm_up)
+    reference, _ = judge_trials(read_run(Path("results/fixed/latest").resolve()).recording, [])
+    (remark,) = takeover_remarks(reference.trials, reference.warm_up)
     assert re.search(r"leader had (59\d|600) s left", remark)

@@ -43,8 +43,8 @@ def run_trial(application, fault, exit_code, *settings):
     process = run_chaosctl("run", "trial.toml")
     assert process.returncode == exit_code, process.stdout + process.stderr
 
-    judge, _ = judge_trials(read_run(Path("results", application, "latest").resolve()).recording, [])
-    planned = [trial.fault for trial in default_plan(judge.warm_up, judge.warm_up.requests)]
+    reference, _ = judge_trials(read_run(Path("results", application, "latest").resolve()).recording, [])
+    planned = [trial.fault for trial in default_plan(reference.warm_up, reference.warm_up.requests)]
     for each in planned:
         each.get("when", {}).pop("with_id", None)
     assert fault in planned

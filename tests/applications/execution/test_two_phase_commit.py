@@ -38,9 +38,9 @@ def run_trials(folder, name, *trials, change=("", "")):
         text += f'when = {{ from = "api", to = "{server}", message = "{label}" }}\n'
     (folder / "trials.toml").write_text(text)
     plan = load_plan(folder / "trials.toml", seed=1, overrides=["recovery_timeout=12s"], simulate=False)
-    judge, judgements = judge_trials(run_on_processes(plan, folder).recording, [])
+    reference, judgements = judge_trials(run_on_processes(plan, folder).recording, [])
 
-    planned = {trial.name for trial in default_plan(judge.warm_up, judge.warm_up.requests)}
+    planned = {trial.name for trial in default_plan(reference.warm_up, reference.warm_up.requests)}
     assert {f"{fault} at api -> {server}: {label} [POST /transfers]" for fault, server, label in trials} <= planned
     assert not any(
         each.trial.not_injected_reason or each.trial.outage or each.trial.hold.not_outlasted for each in judgements

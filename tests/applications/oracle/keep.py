@@ -1,4 +1,4 @@
-"""Keeps what the judge needs of a search, for test_recorded.py.
+"""Keeps what the oracle needs of a search, for test_recorded.py.
 
 python -m tests.applications.oracle.keep NAME results/EXPERIMENT/latest
 """

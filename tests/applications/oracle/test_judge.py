@@ -375,7 +375,7 @@ OTHERS = {
         app(lambda n: [PAYMENT, *[OTHERS_PAYMENT] * (n == 0)]).fault([PAYMENT]),
         "pass",
     ),
-    "it does not blind the judge": (
+    "it does not blind the oracle": (
         app(lambda n: [PAYMENT, *[OTHERS_PAYMENT] * (n == 0)]).fault([PAYMENT] * 2),
         "doubled: payments",
     ),
@@ -763,10 +763,10 @@ def test_runner_waits_for_a_job_that_a_program_may_still_pick_up(run, tables):
 
 
 def test_later_reference_runs_can_show_that_a_value_varies():
-    judge, [(trial, [symptom], *_)] = judge_trials(app([new("t", day=1)]).fault([new("t", day=2)]).recording(), ())
-    judge.runs += app([new("t", day=2)]).reference_runs
+    reference, [(trial, [symptom], *_)] = judge_trials(app([new("t", day=1)]).fault([new("t", day=2)]).recording(), ())
+    reference.runs += app([new("t", day=2)]).reference_runs
     assert symptom
-    assert not judge_trial(trial, judge).symptom
+    assert not judge_trial(trial, reference).symptom
 
 
 def test_damage_that_outlasts_a_restart_does_not_become_normal():

@@ -66,9 +66,11 @@ def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
     suspects, trial_count = [], 0
     for _instance, events in groupby(read_rows(FOLDER / f"{name}.jsonl.gz", EventRow), key=lambda row: row.node):
         recording = replace(RecordingBuilder().call("pay", 0, 1).recording(), events=list(events))
-        judge, judgements = judge_trials(recording, ())
+        reference, judgements = judge_trials(recording, ())
         trial_count += len(judgements)
-        suspects += [suspect_of(each.trial, symptom, judge.warm_up) for each in judgements for symptom in each.symptoms]
+        suspects += [
+            suspect_of(each.trial, symptom, reference.warm_up) for each in judgements for symptom in each.symptoms
+        ]
     found = {str(cause): len(group) for cause, group in group_by_cause(suspects).items()}
     assert trial_count >= 8
     assert found == CAUSES[name]

@@ -494,7 +494,7 @@ STUCK_BEFORE = AnomalyType("stuck", "The application {outage}, after an earlier 
 
 
 def application_recovers(analysis: TrialAnalysis) -> Anomaly | None:
-    """After the fault, the application serves new requests (`execution/recovery.py`)."""
+    """After the fault, the application serves new requests (`execution/probes.py` and `late_work.py`)."""
     outage = analysis.trial.outage
     if outage is None:
         return None
