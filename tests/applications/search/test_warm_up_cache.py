@@ -29,7 +29,7 @@ def warm_up(known, poll):
     return judge_trials(read_run(Path(report.folder)).recording, [])[0], cache
 
 
-def test_lessons_replace_no_reference_run_and_count_only_where_the_idle_application_does_the_same():
+def test_the_cache_replaces_no_reference_run_and_counts_only_where_the_idle_application_does_the_same():
     first, cache = warm_up(WarmUpCache(), "/rates")
     cache.idle.polled.append("only-in-the-lessons")
 
@@ -38,4 +38,4 @@ def test_lessons_replace_no_reference_run_and_count_only_where_the_idle_applicat
         assert other.warm_up.polled == polled
         assert other.warm_up.polls == first.warm_up.polls
         assert other.warm_up.requests == first.warm_up.requests
-        assert [each.requests for each in other.reference_runs] == [each.requests for each in first.reference_runs]
+        assert [each.requests for each in other.runs] == [each.requests for each in first.runs]
