@@ -14,9 +14,11 @@ from tempfile import TemporaryDirectory
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from chaosctl import api
-from chaosctl.applications.execution.injection import Injection
+from chaosctl.applications.execution.late_work import LateWork
+from chaosctl.applications.oracle.judge import judge_trial
 from chaosctl.applications.oracle.verdict.accounting import WriteCoverage
 from chaosctl.services.servers.system import load_system
 from tests.applications.execution import shop_of_all_types as shop
@@ -27,7 +29,7 @@ from tests.services.requests.test_application import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.scaled, pytest.mark.timeout(900)]
 
-REFERENCE_RUN_SIZE = 350 if IS_FULL else 25
+SAMPLE_SIZE = 350 if IS_FULL else 25
 """Per store. Some change nothing, and do not count. After a change to the rules, try all with 1200."""
 CONTROL_EVERY = 20
 
@@ -55,33 +57,38 @@ when = {{ from = "api", to = "db", message = "{"EXISTS hold:*" if kind == "redis
     Path("damages.toml").write_text(trial)
 
 
-def ending_of(damage, injection):
-    if symptom := trio.from_thread.run(injection.read):
+def judge_now(wait):
+    """Read the store of the trial that is about to wait for late work, and judge it."""
+    observation = trio.from_thread.run(wait.attempts.read)
+    return judge_trial(replace(wait.trial, observation=observation), wait.harness.reference)
+
+
+def ending_of(damage, wait):
+    judgement = judge_now(wait)
+    if symptom := judgement.symptom:
         assert symptom.is_question or not symptom.doubt, symptom
         return "question" if symptom.is_question else "failure"
     coverage = WriteCoverage([])
-    coverage.add(injection._harness.judge, ["POST /open/*", "POST /buy/*"], [injection.trial])
+    coverage.add(wait.harness.reference, ["POST /open/*", "POST /buy/*"], [judgement.trial])
     if any(damage.varying in names for names in coverage.not_compared().values()):
         return "listed"
     return "silent"
 
 
-def try_damages(kind, tunnel, injection, endings):
+def try_damages(kind, tunnel, wait, endings):
     with closing(shop.connect(kind, f"{tunnel}:1")) as db:
-        store = (Keys if kind == "redis" else Tables)(db, kind, injection.trial.injection.key)
+        store = (Keys if kind == "redis" else Tables)(db, kind, wait.trial.injection.key)
         damages = list(store.damages())
         random.Random(1).shuffle(damages)
         tried = {(place, store.content(place)) for place in {damage.place for damage in damages}}
-        for number, damage in enumerate(damages[:REFERENCE_RUN_SIZE]):
+        for number, damage in enumerate(damages[:SAMPLE_SIZE]):
             if number % CONTROL_EVERY == 0:
-                assert trio.from_thread.run(injection.read) is None, "the store passes without a damage"
-            trio.from_thread.run_sync(injection._client.forget_messages)  # Ours would slow each reading down.
+                assert judge_now(wait).symptom is None, "the store passes without a damage"
+            trio.from_thread.run_sync(wait.harness.client.forget_messages)  # Ours would slow each reading down.
             store.run(damage.commands)
             if (state := (damage.place, store.content(damage.place))) not in tried:
                 tried.add(state)
-                endings[ending_of(damage, injection)].append(
-                    str(damage.commands).replace(injection.trial.injection.key, "OWN")
-                )
+                endings[ending_of(damage, wait)].append(str(damage.commands).replace(wait.trial.injection.key, "OWN"))
             store.repair(damage.place)
 
 
@@ -89,14 +96,14 @@ def try_damages(kind, tunnel, injection, endings):
 def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kind, monkeypatch):
     require(kind)
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)  # Its `python3` has the drivers.
-    endings, send = defaultdict(list), Injection.run
+    endings, run = defaultdict(list), LateWork.run
 
-    async def send_and_damage(injection, *arguments):
-        await send(injection, *arguments)
-        assert not injection.trial.not_injected_reason
-        await trio.to_thread.run_sync(try_damages, kind, tunnel, injection, endings)  # This thread runs the proxy.
+    async def damage_and_wait(wait, *arguments):
+        assert not wait.trial.not_injected_reason
+        await trio.to_thread.run_sync(try_damages, kind, tunnel, wait, endings)  # This thread runs the proxy.
+        return await run(wait, *arguments)
 
-    monkeypatch.setattr(Injection, "run", send_and_damage)
+    monkeypatch.setattr(LateWork, "run", damage_and_wait)
     with TemporaryDirectory() as tunnel:  # The path of a socket must be short.
         write_experiment(kind, tunnel)
         result = api.run("damages.toml")

@@ -637,6 +637,12 @@ OTHER_SYMPTOMS = {
         operation(effects(1, 1)).fault([*effects(1, 1), gone("charge", "effect", id=LATE_ID)]),
         "harms others: charge",
     ),
+    "a doubled effect in a list": (
+        app([effect("order"), key("orders", [], [OWN_ID])], effects={"order": KnownEffect(tables=["orders"])}).fault(
+            [effect("order"), effect("order"), key("orders", [], [OWN_ID] * 2)]
+        ),
+        "doubled: order, orders",
+    ),
     "a stub is given up": (SHOP.fault([], ERROR, fault=HANG), "pass"),
     "a stub is awaited for ever": (SHOP.fault([], ERROR, fault=HANG, hung_s=30), "hangs: bank"),
     "no recovery": (SHOP.fault([PAID], outage=outage(is_proven=True)), "stuck"),

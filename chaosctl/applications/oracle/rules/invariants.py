@@ -109,12 +109,19 @@ def _is_too_much(wrong: Mismatch, analysis: TrialAnalysis) -> bool:
         surplus = surplus_by_kind[kind]
         if len(surplus) == len(missing):
             has_more = _have_moved_further(surplus, missing, analysis.comparison)
+            has_more |= is_among(missing[0].table, _sources_of_effects(wrong.surplus, analysis))
         else:
             may_be_waiting_jobs = is_among(missing[0].table, analysis.warm_up.polled)  # Late work, however many.
             has_more = len(surplus) > len(missing) and not may_be_waiting_jobs
         if not has_more:
             return False
     return True
+
+
+def _sources_of_effects(rows: list[Change], analysis: TrialAnalysis) -> list[str]:
+    """Return the tables and keys whose entries these rows of declared effects count, such as a list in Redis."""
+    names = {row.table for row in rows if row.store == "effect"}
+    return [table for name, effect in analysis.warm_up.effects.items() if name in names for table in effect.tables]
 
 
 def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], comparison: Comparison) -> bool:
