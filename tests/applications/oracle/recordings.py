@@ -207,7 +207,7 @@ class Run:
 
 
 def app(changes: Changes, answer=OK, request: dict | None = None, others=(), **warm_up) -> Run:
-    """Return a run with three reference runs of PAY. `request` has fields of `KnownRequest`, and `warm_up` of `WarmUp`."""
+    """Return three reference runs of PAY. `request` has fields of `KnownRequest`, and `warm_up` of `WarmUp`."""
     requests = [KnownRequest(name=PAY, **{"messages": [COMMIT]} | (request or {})), *others]
     return Run(WarmUp(services=SERVICES, requests=requests, **warm_up)).with_reference_runs([PAY], changes, answer)
 
