@@ -80,6 +80,12 @@ class Account(Workload):
         f = "deposit" if roll < self.options.reads + self.options.deposits else "withdraw"
         return self._new_entry(f, amount=random.randint(1, self.options.most))
 
+    def small_script(self) -> list[Invocation]:
+        """Return entries and reads. If the options have the opening balance, it covers only one withdrawal."""
+        amount = self.options.opening or self.options.most
+        first, second = (Invocation("withdraw", {"number": number, "amount": amount}) for number in (1, 2))
+        return self.spread(first, second, Invocation("balance"), Invocation("deposit", {"number": 3, "amount": 1}))
+
     def scripted(self, f: str, value: Any) -> Invocation:
         """Accept an amount for a deposit or withdrawal, and no value otherwise."""
         if f in READS:

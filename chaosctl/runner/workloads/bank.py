@@ -38,6 +38,9 @@ ORDER_FIELDS = {"customer", "item", "price"}
 HOT_ACCOUNTS = (0, 1)
 """The numbers of the accounts for which the transfers of the option `hot` compete."""
 
+USUAL_BALANCE = 100
+"""The opening balance that a small script assumes if the options have none. It is the default of the patterns."""
+
 AUDITED_ROLE = "resource-manager"
 """The role that holds accounts. If the system does not have it, clients audit every node."""
 
@@ -55,6 +58,10 @@ class AuditedWorkload(Workload):
         """Return an audit of a node that holds accounts. If all nodes hold the same ones, the client chooses."""
         holders = self.placement.get(AUDITED_ROLE)
         return Invocation("audit", node=random.choice(holders) if holders else None)
+
+    def with_audits(self, *transactions: Invocation) -> list[Invocation]:
+        """Return a small script of these transactions, followed by audits of up to three nodes."""
+        return self.spread(*transactions, *(Invocation("audit", node=node) for node in self.audited_nodes[:3]))
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         if invocation.f != "audit":
@@ -112,6 +119,18 @@ class Bank(AuditedWorkload):
         if random.random() < self.options.audits:
             return self.random_audit(random)
         return self._random_transfer(random)
+
+    def small_script(self) -> list[Invocation]:
+        """Return two transfers that together would overdraw a0, one in the other direction, and audits."""
+        first, second = _rival_amounts(self.options.balance or USUAL_BALANCE)
+        back = {"from": "a1", "to": "a0", "amount": 1}
+        if self.options.guaranteed and self.options.accounts > 2:
+            back["guarantor"] = "a2"
+        return self.with_audits(
+            Invocation("transfer", {"from": "a0", "to": "a1", "amount": first}),
+            Invocation("transfer", {"from": "a0", "to": "a1", "amount": second}),
+            Invocation("transfer", back),
+        )
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a transfer of `{ from, to, amount }`, maybe with a `guarantor`, or an audit of the step's node."""
@@ -190,6 +209,11 @@ class OrderWorkload(AuditedWorkload):
         price = random.randint(1, self.options.most)
         return Invocation("buy", {"customer": f"c{customer}", "item": f"i{item}", "price": price})
 
+    def small_script(self) -> list[Invocation]:
+        """Return two orders of one item that together would overdraw their customer, and audits."""
+        orders = ({"customer": "c0", "item": "i0", "price": price} for price in _rival_amounts(USUAL_BALANCE))
+        return self.with_audits(*(Invocation("buy", order) for order in orders))
+
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an order of `{ customer, item, price }`, or an audit of the step's node, which takes no value."""
         if f == "buy" and not (isinstance(value, dict) and set(value) == ORDER_FIELDS):
@@ -202,3 +226,8 @@ class OrderWorkload(AuditedWorkload):
         if invocation.f == "audit":
             return {"type": "audit"}
         return {"type": "order", **invocation.value}
+
+
+def _rival_amounts(balance: int) -> tuple[int, int]:
+    """Return two amounts of which a balance covers either, but not both. They differ, so checks can tell them apart."""
+    return balance // 10 or 1, balance

@@ -52,6 +52,11 @@ class Consensus(Workload):
     def next(self, client: int, random: Random) -> Invocation | None:
         return Invocation("propose", next(self._next_value))
 
+    def small_script(self) -> list[Invocation]:
+        """Return rival proposals, and questions to two learners."""
+        proposals = self.spread(*(Invocation("propose", value) for value in (1, 2, 3)))
+        return proposals + [Invocation("learn", node=node) for node in self._learners[:2]]
+
     def scripted(self, f: str, value: Any) -> Invocation:
         needs_value = f == "propose"
         has_value = value is not None

@@ -129,6 +129,10 @@ class Kafka(Workload):
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
         return Invocation("send", [key, next(self._next_message)])
 
+    def small_script(self) -> list[Invocation]:
+        poll = Invocation("poll", {"0": 0})
+        return self.spread(Invocation("send", ["0", 1]), poll, Invocation("send", ["0", 2]), poll)
+
     def scripted(self, f: str, value: Any) -> Invocation:
         if f == "send" and not (isinstance(value, list) and len(value) == 2):
             raise ValueError('send takes a key and a message: ["1", 7]')

@@ -134,6 +134,13 @@ class KeyValue(Workload):
             return Invocation("write", [key, next(self._next_value)])
         return None
 
+    def small_script(self) -> list[Invocation]:
+        """Return operations on one key. Two reads of one write can already show a value that goes back."""
+        read = Invocation("read", [0, None])
+        first, second = (Invocation("write", [0, value]) for value in (1, 2))
+        rivals = (Invocation("cas", [0, [1, value]]) for value in (3, 4))
+        return self.spread(first, read, read, second, *rivals)
+
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read of `value = KEY`, a write of `[KEY, VALUE]`, a cas of `[KEY, [FROM, TO]]`."""
         match f, value:

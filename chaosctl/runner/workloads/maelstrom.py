@@ -116,6 +116,10 @@ class Commutative(Workload):
         """Return the argument of the next update."""
         return next(self._next_element)
 
+    def small_script(self) -> list[Invocation]:
+        read = Invocation("read")
+        return self.spread(Invocation(self.update_operation, 1), read, Invocation(self.update_operation, 2), read)
+
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read, which takes no value, or an update by the value."""
         if f == "read" and value is not None:

@@ -118,6 +118,11 @@ class Set(Mergeable):
             return Invocation("remove", [key, element])
         return Invocation("add", [key, next(self._next_element)])
 
+    def small_script(self) -> list[Invocation]:
+        read = Invocation("read", [0, None])
+        first, second = (Invocation("add", [0, element]) for element in (1, 2))
+        return self.spread(first, read, second, Invocation("remove", [0, 1]), read)
+
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         """Also remember the elements of a read, which clients may remove from now on."""
         if invocation.f == "read" and isinstance(reply["value"], list):
@@ -138,3 +143,7 @@ class Counter(Mergeable):
         if random.random() < self.options.reads:
             return Invocation("read", [key, None])
         return Invocation("increment", [key, random.choice(INCREMENTS)])
+
+    def small_script(self) -> list[Invocation]:
+        read = Invocation("read", [0, None])
+        return self.spread(Invocation("increment", [0, 1]), read, Invocation("increment", [0, 2]), read)

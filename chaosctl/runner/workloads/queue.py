@@ -57,6 +57,10 @@ class Queue(Workload):
         self._max_remaining += 1
         return Invocation("enqueue", next(self._next_message))
 
+    def small_script(self) -> list[Invocation]:
+        dequeue = Invocation("dequeue")
+        return self.spread(Invocation("enqueue", 1), dequeue, dequeue, Invocation("enqueue", 2), dequeue)
+
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an enqueue of the value, or a dequeue, which takes none."""
         if f == "dequeue" and value is not None:

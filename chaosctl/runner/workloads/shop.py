@@ -77,6 +77,11 @@ class Shop(Workload):
             return self._new_order(item)
         return Invocation("browse", item)
 
+    def small_script(self) -> list[Invocation]:
+        """Return two orders of one item, and a look at its stock."""
+        orders = (Invocation("order", {"number": number, "item": 0}) for number in (1, 2))
+        return self.spread(*orders, Invocation("browse", 0))
+
     def scripted(self, f: str, value: Any) -> Invocation:
         """Accept an item for `browse` and `order`, an order number for `track`, and no value for final reads."""
         if f in FINAL_READ_ROLES:

@@ -62,6 +62,19 @@ class _Transactions(Workload):
         length = random.randint(1, self.options.longest)
         return Invocation("txn", [self._random_micro_operation(random) for _ in range(length)])
 
+    def small_script(self) -> list[Invocation]:
+        """Return a transaction, its rivals in a lost update and in a write skew, and two that read both keys."""
+        read_x, read_y = (["r", key, None] for key in (0, 1))
+        write = self.write_name
+        transactions = (
+            [read_x, read_y, [write, 0, 1]],
+            [read_x, [write, 0, 2], [write, 1, 1]],
+            [read_x, read_y, [write, 1, 2]],
+            [read_x, read_y],
+            [read_y, read_x],
+        )
+        return self.spread(*(Invocation("txn", parts) for parts in transactions))
+
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a transaction of `[["r", KEY], ["append" or "w", KEY, VALUE], ...]`."""
         parts = [self._parse_micro_operation(part) for part in value] if isinstance(value, list) else []

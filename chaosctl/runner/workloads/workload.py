@@ -12,6 +12,7 @@ The *load* is the operations that `next` chooses. It ends with the grace period,
 """
 
 from dataclasses import dataclass
+from itertools import cycle
 from random import Random
 from typing import Annotated, Any, ClassVar, Literal
 
@@ -39,6 +40,9 @@ Refusals = dict[str, tuple[str, ...]]
 
 MAX_QUOTED_CHARS = 60
 """How much of a malformed reply the history quotes."""
+
+SMALL_SCRIPT_LENGTH = 6
+"""The most operations that `Workload.small_script` returns."""
 
 CONDITION_FAILED = ("precondition-failed", "key-does-not-exist", "key-already-exists", "txn-conflict")
 """Errors that say that the data did not allow an operation."""
@@ -174,6 +178,26 @@ class Workload:
     def final(self) -> list[Invocation]:
         """Return the final reads. Clients send them when all faults and the load have ended."""
         return []
+
+    def small_script(self) -> list[Invocation]:
+        """Return a few conflicting operations for the model checker, each with its node.
+
+        An exhaustive search finishes only the first few, so the most useful come first. Each has a client of its own
+        and must be legal at any time, because the model checker sends any of them in any order.
+        """
+        random = Random(0)
+        fresh = type(self)(self.options, self.nodes, self.placement)  # `next` changes the state of a workload.
+        drawn = (fresh.next(client, random) for client in range(SMALL_SCRIPT_LENGTH))
+        return self.spread(*(operation for operation in drawn if operation is not None))
+
+    def spread(self, *operations: Invocation) -> list[Invocation]:
+        """Return the operations that the options allow. Those without a node go to the nodes in turn."""
+        shares = self.options.shares()
+        allowed = [operation for operation in operations if shares.get(operation.f, 1) > 0]
+        return [
+            msgspec.structs.replace(operation, node=operation.node or node)
+            for operation, node in zip(allowed, cycle(self.nodes))
+        ]
 
     # A stepwise run tests the system around each fault (steps.py). In addition to the load, it uses the following
     # members in this order:

@@ -14,6 +14,7 @@ from random import Random
 
 import pytest
 
+from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.runner.workloads.bank import Bank, BankOptions
 from chaosctl.runner.workloads.consensus import Consensus, Leadership
 from chaosctl.runner.workloads.kafka import Kafka
@@ -25,6 +26,7 @@ from chaosctl.runner.workloads.queue import Queue, QueueOptions
 from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
+from chaosctl.support import registry
 from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of, text_of
 
@@ -318,3 +320,31 @@ def test_in_a_row_groups_operations_by_key():
     keys = [operation.value[0] for operation in generate(workload, 30)]
     run_lengths = [len(list(run)) for _key, run in groupby(keys)]
     assert run_lengths == [3] * 10
+
+
+# Small scripts.
+
+
+@pytest.mark.parametrize("kind", sorted(WORKLOADS.keys() - {"application"}))
+def test_a_small_script_is_always_the_same_and_uses_several_nodes(kind):
+    workload_type = registry.load(WORKLOADS[kind])
+    workload = workload_type(workload_type.Options(), NODES, {})
+    script = workload.small_script()
+    assert script == workload.small_script()
+    assert len(script) <= 6
+    assert [operation.node for operation in script[:2]] == ["n1", "n2"]
+    assert all(each.node in NODES and each.f in workload.operations and workload.request(each) for each in script)
+
+
+@pytest.mark.parametrize("share", [0, 0.2])
+def test_a_small_script_has_only_operations_that_the_options_allow(share):
+    script = KeyValue(KeyValueOptions(cas=share), NODES, {}).small_script()
+    assert any(operation.f == "cas" for operation in script) == bool(share)
+
+
+def test_the_first_two_transfers_of_a_small_script_overdraw_only_together():
+    first, second, *rest = make_bank(balance=30).small_script()
+    amounts = first.value["amount"], second.value["amount"]
+    assert first.value["from"] == second.value["from"]
+    assert max(amounts) <= 30 < sum(amounts)
+    assert [operation.node for operation in rest if operation.f == "audit"] == ["n2", "n3"]
