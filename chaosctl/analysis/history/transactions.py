@@ -211,14 +211,11 @@ def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[
 
 def _add_branches(transactions: dict[str, Transaction], node: str, events: list[TransactionEvent]) -> None:
     """Add one participant's events, in the order of emission, to its branch of each transaction."""
-    read_only_gids: set[str] = set()
+    # A node may get a prepare twice, and refuse one copy. Its yes to the other one binds it, so that no is no vote.
+    voted_yes = {event.gid for event in events if isinstance(event, Prepared | ReadOnly)}
     for event in events:
         transaction = transactions.setdefault(event.gid, Transaction(event.gid))
-        if isinstance(event, ReadOnly):
-            read_only_gids.add(event.gid)
-            continue
-        if isinstance(event, VotedNo) and event.gid in read_only_gids:
-            # The node had voted read-only and left. It then refused a late copy of the prepare, which is no new vote.
+        if isinstance(event, ReadOnly) or (isinstance(event, VotedNo) and event.gid in voted_yes):
             continue
         if not isinstance(event, VotedNo):
             transaction.participants.add(node)

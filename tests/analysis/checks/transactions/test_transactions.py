@@ -75,6 +75,9 @@ def test_all_participants_commit_or_none(events, verdict):
         # The first copy of the prepare found a locked row, the second did not, and that vote counted:
         (f"{BEGAN}; n3 voted_no gid=g; {PREPARED}; {BOTH_COMMIT}", "pass"),
         (f"{BEGAN}; n3 voted_no gid=g; {PREPARED}; @end-10 n2 committed gid=g", "pass"),  # n3 may still commit.
+        (f"{BEGAN}; {PREPARED}; n3 voted_no gid=g; @end-10 n2 committed gid=g", "pass"),  # n3 stays prepared.
+        (f"{BEGAN}; {PREPARED}; n3 voted_no gid=g; n2 committed gid=g", "fail"),  # So it must commit in time.
+        (f"{BEGAN}; {PREPARED}; n4 voted_no gid=g; n4 read_only gid=g; {BOTH_COMMIT}", "pass"),
         # A read-only participant has voted yes, so its no to a duplicate prepare does not count:
         (f"{BEGAN}; {PREPARED}; n4 read_only gid=g; {BOTH_COMMIT}; n4 voted_no gid=g", "pass"),
         (f"{BEGAN}; {PREPARED}; n4 read_only gid=h; {BOTH_COMMIT}; n4 voted_no gid=g", "fail"),
@@ -205,6 +208,7 @@ def test_audit_may_include_a_concurrent_commit(balance):
         (f"{PREPARED}; n2 committed gid=g; n3 aborted gid=g; n3 prepared gid=g effects={{}}", "fail"),
         (f"{PREPARED}; n2 committed gid=g; @end-1000 !n1 killed", "unknown"),  # The coordinator is down.
         ("n2 voted_no gid=g", "unknown"),
+        ("n2 prepared gid=g effects={}; n2 voted_no gid=g", "fail"),  # A no to a duplicate ends no doubt.
     ],
 )
 def test_nothing_stays_in_doubt(events, verdict):
