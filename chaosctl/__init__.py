@@ -19,6 +19,7 @@ _NAMES_BY_MODULE = {
     "node.role": ["Role"],
     "analysis.history.recording": ["Recording"],
     "analysis.history.records": ["Operation"],
+    "analysis.checks.check": ["Timing"],
     "analysis.checks.needs": ["CompleteRun", "KnownQuorum", "MessageLog", "Reported", "Sent", "Succeeded"],
     "analysis.verdict.result": ["CheckResult", "Evidence", "overdue", "passed", "untested", "violated"],
     "analysis.history.files.measurements": ["MeasuredValue"],

@@ -1,3 +1,4 @@
+from chaosctl.analysis.checks.check import Timing as Timing
 from chaosctl.analysis.checks.needs import CompleteRun as CompleteRun
 from chaosctl.analysis.checks.needs import KnownQuorum as KnownQuorum
 from chaosctl.analysis.checks.needs import MessageLog as MessageLog

@@ -49,6 +49,7 @@ CHECKS: dict[str, str] = {
     "acknowledged-messages": "chaosctl.analysis.checks.transactions.messaging:AcknowledgedMessages",
     # Any system.
     "progress": "chaosctl.analysis.checks.liveness.progress:Progress",
+    "no-exceptions": "chaosctl.analysis.checks.liveness.progress:NoExceptions",
     "answers": "chaosctl.analysis.checks.liveness.answers:Answers",
     "durable-answers": "chaosctl.analysis.checks.liveness.answers:DurableAnswers",
     "changes": "chaosctl.applications.oracle.run_check:Changes",

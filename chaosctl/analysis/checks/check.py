@@ -15,12 +15,14 @@ A *finding* is any result other than a pass. It is `violated` if nothing can rep
 and `untested` if the recording cannot decide.
 """
 
+from enum import Enum, auto
 from typing import ClassVar, Protocol
 
 from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import CheckResult, untested
+from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MAX_FINAL_WINDOW_NS = 500 * NS_PER_MS
@@ -33,10 +35,31 @@ REDELIVER_ADVICE = 'Add a fault with kind = "operator" and command = "redeliver"
 """The advice for dead letters: messages whose delivery was given up. A longer run does not deliver them."""
 
 
+class Timing(Enum):
+    """What a check must know about time to find a violation.
+
+    The model checker judges every prefix of a run, with made-up times, and counts only `violated`. This tells it which
+    checks can decide there, and which runs they can tell apart.
+    """
+
+    NODE_ORDER = auto()
+    """Each node's own order of events, requests and replies.
+
+    That is enough for "Y needs an earlier X on another node" too, because some prefix then has Y without X.
+    """
+    GLOBAL_ORDER = auto()
+    """Also the order across nodes and clients, as in "a read sees each write that ended before it began"."""
+    TRUE_TIMES = auto()
+    """Durations or clock values, so made-up times decide nothing."""
+    END_OF_RUN = auto()
+    """A system that has come to rest, or final reads. In a prefix, the check finds no violation or a false one."""
+
+
 class Check(Protocol):
     """A property of a run. `chaosctl list` prints the docstring of each check.
 
-    A check may also have a `rank` (see `Rank`), which decides how early reports show its failure.
+    A check may also have a `rank` (see `Rank`), which decides how early reports show its failure, and a `timing`
+    (see `Timing`).
     """
 
     needs: ClassVar[tuple[Need, ...]]
@@ -44,6 +67,14 @@ class Check(Protocol):
 
     def judge(self, recording: Recording) -> CheckResult:
         """Return one of the results in `verdict.result`. If this raises an exception, the result is unknown."""
+
+
+def timing_of(check: Check) -> Timing:
+    """Return the `timing` of a check, or GLOBAL_ORDER if it declares none. Raises BadInput for any other type."""
+    timing = getattr(check, "timing", Timing.GLOBAL_ORDER)
+    if not isinstance(timing, Timing):
+        raise BadInput(f"{type(check).__name__}: `timing` must be one of {', '.join(map(str, Timing))}.")
+    return timing
 
 
 def untested_if_disk_lost(recording: Recording, finding: CheckResult) -> CheckResult:

@@ -37,10 +37,14 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
     )
 
 
+def marks_final_reads(recording: Recording) -> bool:
+    """Return whether only the reads that are marked as final count as such, as in every run of chaosctl's own."""
+    return bool(recording.info.nodes) or any(row.final for row in recording.operations)
+
+
 def final_reads_of(recording: Recording, adds: list[Call], reads: list[Call]) -> list[Call]:
     """Return each node's last final read. In an imported history, every read after the last add is final."""
-    marks_final_reads = bool(recording.info.nodes) or any(row.final for row in recording.operations)
-    if marks_final_reads:
+    if marks_final_reads(recording):
         finals = [read for read in reads if read.invoked.final]
     else:
         last_add_row = max(add.last.index for add in adds)

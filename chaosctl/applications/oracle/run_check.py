@@ -3,6 +3,7 @@
 It passes if no trial has a symptom (`judge.py`), and the trials have really tested something.
 """
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.liveness import as_suspected
@@ -20,6 +21,7 @@ from chaosctl.applications.reference.behavior import ReferenceBehavior
 class Changes:
     """Gives the verdict of the oracle on the trials of one run. `DESCRIPTIONS` has the text for users."""
 
+    timing = Timing.END_OF_RUN
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -22,7 +22,7 @@ violation, because more time could still bring a leader. `verdict.liveness` then
 from collections import defaultdict
 from itertools import pairwise, zip_longest
 
-from chaosctl.analysis.checks.check import final_window_ns
+from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, Reported
 from chaosctl.analysis.history.downtimes import nodes_down_at
@@ -49,6 +49,7 @@ from chaosctl.node.messages import RUNNER
 class ElectionSafety:
     """At most one node leads in each term."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("became_leader"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -66,6 +67,7 @@ class ElectionSafety:
 class OneVoteATerm:
     """A node votes for one candidate per term, also after a restart."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("voted"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -85,6 +87,7 @@ class TermsGrow:
     follows a leader before it has saved that term, and a crash may then lose it.
     """
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("voted", "granted", "became_leader", "leader_seen"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -101,6 +104,7 @@ class TermsGrow:
 class QuorumBacked:
     """Every leader has the votes of a majority, and every lease its grants."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("became_leader"), Reported("voted", "granted"), KnownQuorum(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -138,6 +142,7 @@ class LeaderInTheEnd:
     """After the grace period, exactly one node leads."""
 
     rank = Rank.PROGRESS
+    timing = Timing.END_OF_RUN
     needs = (CompleteRun(),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -168,6 +173,7 @@ class LeaderAgreed:
     """After the grace period, all running members name the same leader, and that leader is running."""
 
     rank = Rank.PROGRESS
+    timing = Timing.END_OF_RUN
     needs = (Reported("leader_seen"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consensus.tasks import TaskId
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reported, Sent, Succeeded
@@ -31,6 +32,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, viol
 class Obedience:
     """A worker starts no task of a leader whose epoch is lower than one it has seen."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("started"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -52,6 +54,7 @@ class Obedience:
 class ManualMeansManual:
     """With a manual switch, no node is promoted without a command, and each command promotes once."""
 
+    timing = Timing.NODE_ORDER
     needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -72,6 +75,7 @@ class ManualMeansManual:
 class OneLeaderServes:
     """Once a leader has completed a task, no later task runs for a leader of a lower epoch."""
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Reported("finished"), Succeeded("task"))
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -92,6 +96,7 @@ class OneLeaderServes:
 class RecoveryPoint:
     """A new leader knows every task that clients have an answer for."""
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Reported("serving"), Sent("task"))
 
     def judge(self, recording: Recording) -> CheckResult:

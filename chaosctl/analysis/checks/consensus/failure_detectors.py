@@ -12,7 +12,7 @@ A `Watch` is one monitor with one node that it watches. With a grace period of 1
 
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.check import final_window_ns
+from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun
 from chaosctl.analysis.history.recording import Recording
@@ -31,6 +31,7 @@ class StrongCompleteness:
     For a restarted monitor, the grace period begins when it starts.
     """
 
+    timing = Timing.TRUE_TIMES
     needs = (CompleteRun(),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -67,6 +68,7 @@ class StrongCompleteness:
 class EventualAccuracy:
     """After the grace period, no monitor suspects a running node."""
 
+    timing = Timing.END_OF_RUN
     needs = (CompleteRun(),)
 
     def judge(self, recording: Recording) -> CheckResult:

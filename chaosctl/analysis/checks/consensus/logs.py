@@ -12,6 +12,7 @@ first *appends* it to its log. Once the entry is *committed*, no leader may repl
 
 from collections import Counter, defaultdict
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import event_evidence, value_text
 from chaosctl.analysis.checks.needs import KnownQuorum, Reported
 from chaosctl.analysis.history.event_types.consensus import (
@@ -32,6 +33,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, viol
 class LogAgreement:
     """All nodes apply the same command at each index of the log, without gaps."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("applied"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -61,6 +63,7 @@ class LogAgreement:
 class LogMatching:
     """If two logs have an entry with the same index and term, all earlier entries are equal."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("appended"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -85,6 +88,7 @@ class LeaderCompleteness:
     `behind` lack a committed entry. After `members_changed`, the majority is that of the members which it names.
     """
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("became_leader"), KnownQuorum())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -24,6 +24,7 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import client_name, event_evidence, operation_evidence, timed_evidence
 from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.history.calls import calls_of, successful_calls
@@ -44,6 +45,7 @@ class OneEffectiveLeader:
     If clients only ask who leads, the term in the answers never decreases, and each term has one leader.
     """
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("who-leads", "work"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -58,6 +60,7 @@ class LeasesDisjoint:
     The event of a new holder contains the maximum duration of the lease (`at_most`, in true seconds).
     """
 
+    timing = Timing.TRUE_TIMES
     needs = (Reported("became_leader"),)
 
     def judge(self, recording: Recording) -> CheckResult:

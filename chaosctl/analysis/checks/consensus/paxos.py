@@ -30,6 +30,7 @@ from typing import NamedTuple, Self
 
 import msgspec
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import (
     client_name,
     event_evidence,
@@ -61,6 +62,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed
 class PromiseKept:
     """An acceptor accepts no ballot below one that it has promised, not even after a restart."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("promised"), Reported("accepted"))
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -75,6 +77,7 @@ class PromiseKept:
 class OneValueABallot:
     """A ballot belongs to one proposer and one value, also after a restart."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("proposed"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -94,6 +97,7 @@ class OneValueABallot:
 class Adoption:
     """A proposal repeats the value of the highest ballot that its quorum reported, if there is one."""
 
+    timing = Timing.NODE_ORDER
     needs = (MessageLog(), KnownQuorum(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -116,6 +120,7 @@ class Agreement:
     """
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -137,6 +142,7 @@ class Validity:
     """Only values that a client proposed are chosen."""
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = (Sent("propose"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -155,6 +161,7 @@ class Validity:
 class LearnedIsChosen:
     """Learners learn only values that a quorum of acceptors accepted in one ballot."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("accepted"), KnownQuorum(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -13,6 +13,7 @@ For example, a leader answers before its successor knows the result:
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
@@ -36,6 +37,7 @@ class NoTaskLost:
     """At the end, every answered or accepted task is done."""
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Sent("task"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -58,6 +60,7 @@ class OneEffectATask:
     """One run of each task counts, and all nodes and clients name the same one."""
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = (Sent("task"),)
 
     def judge(self, recording: Recording) -> CheckResult:

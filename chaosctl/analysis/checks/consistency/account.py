@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from itertools import accumulate
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
@@ -36,6 +37,7 @@ class AcknowledgedKept:
     """Every acknowledged deposit and withdrawal is in the final statement of every node."""
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -60,6 +62,7 @@ class AcknowledgedCopied:
     Otherwise a crash of one node could lose it. The nodes report what they have saved, so no crash is needed.
     """
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("accepted"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -85,6 +88,7 @@ class AcknowledgedCopied:
 class StatementOrder:
     """Every answer fits the order of the final statement: the account was linearizable."""
 
+    timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -112,6 +116,7 @@ class NeverOverdrawn:
     """Clients never withdraw more than the opening balance and all deposits."""
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = (Succeeded("withdraw"),)
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consistency.replicas import read_summary
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
@@ -28,6 +29,7 @@ class DiscardedForGood:
     Replicas report their versions of each key (`stored`), and the writes that they discard (`discarded`).
     """
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Sent(), Reportable("stored", "discarded"))
 
     def judge(self, recording: Recording) -> CheckResult:

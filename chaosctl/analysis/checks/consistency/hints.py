@@ -15,6 +15,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
 from chaosctl.analysis.history.event_types.storage import HandedBack
@@ -32,6 +33,7 @@ HANDOFF_MARGIN = 1.5
 class HintsDelivered:
     """After the grace period, every write that a node kept for a silent replica has reached it."""
 
+    timing = Timing.END_OF_RUN
     needs = (MessageLog(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import client_name, operation_evidence
 from chaosctl.analysis.checks.needs import Sent
 from chaosctl.analysis.history.calls import Call, calls_of
@@ -29,6 +30,7 @@ class MinoritySilent:
     lease that it got before the partition.
     """
 
+    timing = Timing.TRUE_TIMES  # It compares requests with the periods of partitions and leases.
     needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -16,6 +16,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from dataclasses import replace
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.linearizability.linearizable import Linearizable
@@ -35,6 +36,7 @@ class CacheReads:
     """A read may find nothing at any time. All other answers are linearizable."""
 
     rank = Rank.DATA
+    timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -57,6 +59,7 @@ class EventualReads:
     """
 
     rank = Rank.DATA
+    timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

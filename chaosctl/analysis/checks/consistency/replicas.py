@@ -20,6 +20,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
@@ -35,6 +36,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, pas
 class Convergence:
     """At the end, all nodes return the same value for each key."""
 
+    timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -62,6 +64,7 @@ class NoLostUpdate:
     """
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -91,6 +94,7 @@ class NoResurrection:
     """A removed element does not come back."""
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Succeeded("remove"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -20,6 +20,7 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal, NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consistency.objects import has_keys
 from chaosctl.analysis.checks.evidence import call_text, count_text, operation_evidence
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
@@ -72,6 +73,7 @@ Session = list[Access]
 class SessionGuarantee:
     """Base class of the four checks."""
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Sent(), CompleteRun())
     guarantee_text: ClassVar[str]
 

@@ -11,6 +11,7 @@ Unlike Maelstrom's check, it also requires each earlier read to be within what t
 from bisect import bisect_right
 from itertools import accumulate
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, responder_name, value_text
 from chaosctl.analysis.checks.final_reads import (
     WHY_NO_FINAL_READ,
@@ -36,6 +37,7 @@ class CounterSums:
     """
 
     rank = Rank.DATA
+    timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -49,6 +51,7 @@ class CounterCurrent:
     """A read of a growing counter includes every add that was acknowledged or read before."""
 
     rank = Rank.DATA
+    timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Succeeded("read"))
 
     def judge(self, recording: Recording) -> CheckResult:

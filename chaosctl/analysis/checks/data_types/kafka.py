@@ -24,7 +24,9 @@ from collections import defaultdict, deque
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.checks.final_reads import marks_final_reads
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.events import json_key
@@ -46,10 +48,11 @@ class Kafka:
     If a message was sent after another one was acknowledged, its offset must be higher.
     """
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("send"), Succeeded("poll"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
-        history = _LogHistory(calls_of(recording))
+        history = _LogHistory(recording)
         counts = {"messages": len(history.acknowledged_sends), "polls": len(history.polls)}
         if violation := next(history.violations(), None):
             return violated(violation.why, *violation.evidence, **counts)
@@ -71,7 +74,8 @@ class _Message(NamedTuple):
 class _LogHistory:
     """The calls of a history by type, with one method for each kind of violation."""
 
-    def __init__(self, calls: list[Call]) -> None:
+    def __init__(self, recording: Recording) -> None:
+        calls = calls_of(recording)
         self.sends = [call for call in calls if call.invoked.f == "send"]
         self.acknowledged_sends = [call for call in self.sends if call.outcome == "ok"]
         self.polls = [call for call in calls if call.invoked.f == "poll" and call.outcome == "ok"]
@@ -80,7 +84,7 @@ class _LogHistory:
         self.listings = [call for call in calls if call.invoked.f == "list_committed_offsets" and call.outcome == "ok"]
 
         # A history from another tool may not mark its final reads. See `_final_by_node`.
-        self.marks_final_reads = any(call.invoked.final for call in calls)
+        self.marks_final_reads = marks_final_reads(recording)
         self.last_update_index = max((call.last.index for call in (*self.sends, *self.commits)), default=0)
 
         self.messages = [message for call in (*self.acknowledged_sends, *self.polls) for message in _messages_of(call)]

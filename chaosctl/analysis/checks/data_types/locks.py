@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Iterator
 from itertools import zip_longest
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence
 from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of
@@ -38,6 +39,7 @@ class MutualExclusion:
     """
 
     rank = Rank.DATA
+    timing = Timing.TRUE_TIMES  # A lease ends after a duration.
     needs = (Succeeded("acquire"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -57,6 +59,7 @@ class FreeLockGranted:
     Two requests at the same time may both be refused.
     """
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("acquire"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -91,6 +94,7 @@ class FreeLockGranted:
 class FencingTokens:
     """Each owner of a lock gets a greater fencing token than all owners before."""
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("acquire"),)
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -21,6 +21,7 @@ from typing import Any, NamedTuple, Self
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consistency.objects import has_keys, objects_of
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, caller_name, operation_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model, Queue
@@ -43,6 +44,7 @@ class TotalQueue:
     """
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN  # A message may still come out after a dequeue has found the queue empty.
     needs = (Sent("enqueue"), CompleteRun())
 
     def __init__(self, model: Model | None = None) -> None:
@@ -80,6 +82,7 @@ class SingleDelivery:
     """No message leaves the queue twice."""
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = (Succeeded("enqueue"), Succeeded("dequeue"))
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -12,6 +12,7 @@ unknown elements. It also measures for how long reads were stale.
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.final_reads import (
     WHY_NO_FINAL_READ,
@@ -49,6 +50,7 @@ class SetFull:
     """
 
     rank = Rank.DATA
+    timing = Timing.GLOBAL_ORDER
     needs = (Sent("add", "broadcast"), Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

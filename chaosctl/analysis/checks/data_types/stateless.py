@@ -8,6 +8,7 @@ compared as JSON, because Python would take `1`, `1.0` and `true` for the same.
 
 from collections import defaultdict
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import Call, successful_calls
@@ -23,6 +24,7 @@ class Echo:
     """Each `echo` returns its own text."""
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = (Succeeded("echo"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -39,6 +41,7 @@ class UniqueIds:
     """No two requests return the same ID. `1` and `"1"` are different."""
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = (Succeeded("generate"),)
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -5,6 +5,7 @@ that the level forbids, most of which are cycles in this graph, and reports the 
 without anomalies passes only if its reads gave the check something to compare.
 """
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text
 from chaosctl.analysis.checks.isolation.cycles import cycles_of
 from chaosctl.analysis.checks.isolation.graph import RW_KINDS, EdgeKind
@@ -52,6 +53,7 @@ class Isolation:
     transactions that miss their own writes (internal).
     """
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Sent("txn"), CompleteRun())
 
     def __init__(self, level_name: str = "serializable") -> None:

@@ -14,6 +14,7 @@ from collections.abc import Hashable
 from itertools import product
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, operation_evidence, value_text
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, micro_ops_text, txns_of
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
@@ -32,6 +33,7 @@ class LongFork:
     Parallel snapshot isolation does not promise this, but snapshot isolation does.
     """
 
+    timing = Timing.NODE_ORDER
     needs = (Succeeded("txn"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -12,6 +12,7 @@ budget runs out and no other key has a violation, the result is unknown.
 from collections.abc import Sequence
 from typing import Any
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consistency.objects import (
     Objects,
     has_keys,
@@ -54,6 +55,7 @@ class Linearizable:
     `[key, value]`. An operation without an answer may take effect at any later time, or never.
     """
 
+    timing = Timing.GLOBAL_ORDER
     needs = (Sent(), CompleteRun())
 
     def __init__(self, model: Model | None = None) -> None:

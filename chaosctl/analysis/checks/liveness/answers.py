@@ -5,6 +5,7 @@ n1 answers a read in a form that the workload does not know    fails `answers`
 n1 answers a write, and syncs it to its disk afterwards        fails `durable-answers`
 """
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, at_time, event_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import (
     delivered_requests,
@@ -30,6 +31,7 @@ class Answers:
     another one.
     """
 
+    timing = Timing.END_OF_RUN  # An open request may still get its answer.
     needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -57,6 +59,7 @@ class DurableAnswers:
     Otherwise, a crash could undo what the node has confirmed. The nodes report this themselves, even without a crash.
     """
 
+    timing = Timing.NODE_ORDER
     needs = (Sent(), Reportable("answered_early"))
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -8,13 +8,24 @@ Other checks look for wrong answers, which a dead system never gives. This one f
     n1 refuses every withdrawal after a pause, although it shows enough money (see `history/refusals.py`)
     a worker takes no job until chaosctl restarts it, or keeps exiting with an error
     a simulated n1 promises to answer or refuse each request, and does neither (see `ignored_requests`)
+
+`no-exceptions` looks only for the first of these, which is certain in any prefix of a run.
 """
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
 from chaosctl.analysis.checks.liveness.outages import find_outage
 from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.event_types.runner import Exited, NoInitOk, Ready, RecoveredLate, RunnerEvent, Started
+from chaosctl.analysis.history.event_types.runner import (
+    Died,
+    Exited,
+    NoInitOk,
+    Ready,
+    RecoveredLate,
+    RunnerEvent,
+    Started,
+)
 from chaosctl.analysis.history.events import events_of, last_event_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.refusals import lasting_refusals
@@ -37,6 +48,7 @@ class Progress:
     """
 
     rank = Rank.PROGRESS
+    timing = Timing.END_OF_RUN
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -55,6 +67,26 @@ class Progress:
         waited_ns = sum(event.waited_ns for event in events_of(recording, RecoveredLate))
         wait_remark = f" chaosctl waited {waited_ns / NS_PER_S:.1f} s for that." if waited_ns else ""
         return passed(f"The system served at the end.{wait_remark}")
+
+
+class NoExceptions:
+    """No node raises an exception that ends it.
+
+    The model checker uses this in place of `progress`, which needs a whole run.
+    """
+
+    rank = Rank.PROGRESS
+    timing = Timing.NODE_ORDER
+    needs = ()
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if deaths := events_of(recording, Died):
+            first = deaths[0]
+            why = f"{first.node} {first.why.removesuffix('.')}."
+            return violated(why, timed_evidence(f"{first.node} ended on its own", first.time))
+        if not recording.events and not recording.operations:
+            return untested("No node reported an event or received a request.")
+        return passed("No node raised an exception.")
 
 
 def _is_incomplete(recording: Recording) -> bool:

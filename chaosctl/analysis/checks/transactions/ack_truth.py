@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
     client_name,
@@ -49,6 +50,7 @@ class AckTruth:
     Your own nodes report no commits: there the final balances must fit the answers that clients received.
     """
 
+    timing = Timing.NODE_ORDER
     needs = (Sent(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -18,7 +18,7 @@ prepare until it commits or aborts. A *heuristic decision* ends that doubt witho
 
 from operator import attrgetter
 
-from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, untested_if_disk_lost
+from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.conservation import audit_evidence
@@ -57,6 +57,7 @@ class AtomicCommit:
     """
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -80,6 +81,7 @@ class SingleEffect:
     """Each participant commits a transaction at most once, also if it receives the request again."""
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = (Reported("committed"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -103,6 +105,7 @@ class NothingInDoubt:
     """After the grace period, every prepared transaction is committed or aborted."""
 
     rank = Rank.PROGRESS
+    timing = Timing.END_OF_RUN
     needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -126,6 +129,7 @@ class NothingReserved:
     """After the grace period, no reservation is left."""
 
     rank = Rank.PROGRESS
+    timing = Timing.NODE_ORDER
     needs = (Reported("frozen"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -152,6 +156,7 @@ class NothingReserved:
 class HeuristicsTold:
     """A participant that decided on its own, and wrongly, reports it."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -184,7 +189,7 @@ class HeuristicsTold:
 def _find_mixed_outcome(transaction: Transaction) -> CheckResult | None:
     """Find a transaction that one participant committed, although one aborted it or voted no.
 
-    A vote of no counts only if it is the last step of its branch. A participant may vote yes when it is asked again.
+    A branch has a vote of no only if its participant voted yes to no other copy of the prepare.
     """
     commits = transaction.events_of_type(Committed)
     last_steps = [branch.last_event for branch in transaction.branches.values() if not branch.events_of_type(Committed)]

@@ -17,7 +17,7 @@ Nothing needs subtracting if one answer has all accounts: the audit of a full re
 from collections import Counter
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.check import REDELIVER_ADVICE
+from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Timing
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
     client_name,
@@ -62,6 +62,7 @@ class Conservation:
     """
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Succeeded("audit", "read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -19,6 +19,7 @@ A missing effect counts as lost if no work was pending, or if the experiment's d
 from collections import Counter
 from collections.abc import Iterator
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import at_time, count_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.effects import (
@@ -48,6 +49,7 @@ class Effects:
     `[expect.effects]` names them. A missing effect fails only if nothing is `pending`, or after the `deadline`.
     """
 
+    timing = Timing.END_OF_RUN
     needs = (Sent(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -24,6 +24,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.checks.transactions.transfers import changes_text
@@ -53,6 +54,7 @@ class LocalConservation:
     committed after the answer.
     """
 
+    timing = Timing.NODE_ORDER  # It compares an audit only with the commits of the same node.
     needs = (Succeeded("audit"), Reported("committed"))
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -77,6 +79,7 @@ class NoOverdraft:
     """No account balance is ever below zero."""
 
     rank = Rank.DATA
+    timing = Timing.NODE_ORDER
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -12,7 +12,7 @@ A message that has not arrived by the end of the grace period is overdue.
 
 from operator import attrgetter
 
-from chaosctl.analysis.checks.check import REDELIVER_ADVICE, untested_if_disk_lost
+from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.deliveries import (
@@ -45,6 +45,7 @@ class NothingLeft:
     """
 
     rank = Rank.PROGRESS
+    timing = Timing.NODE_ORDER  # For a delivery too many. All other findings are overdue.
     needs = (Reported("message_stored"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -82,6 +83,7 @@ class AcknowledgedMessages:
     """Every message that the message broker acknowledged reaches its consumer."""
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Reported("message_acknowledged"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -14,7 +14,7 @@ finding fails it.
 
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.check import untested_if_disk_lost
+from chaosctl.analysis.checks.check import Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.deliveries import (
@@ -37,6 +37,7 @@ from chaosctl.analysis.verdict.result import CheckResult, overdue, passed, viola
 class ReconcilesExactly:
     """The reconciler reports exactly the damage that was done, and repairs it once."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("committed"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -11,6 +11,7 @@ import math
 from bisect import bisect_left, bisect_right
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
@@ -45,6 +46,7 @@ class RefusalsJustified:
     that were aborted for other causes, such as a locked account, do not count.
     """
 
+    timing = Timing.GLOBAL_ORDER  # A transaction on another node may have ended before the request.
     needs = (Sent("transfer", "buy"), Reportable("decided"))
 
     def judge(self, recording: Recording) -> CheckResult:

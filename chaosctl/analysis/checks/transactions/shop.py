@@ -28,6 +28,7 @@ from collections.abc import Iterator
 from itertools import product
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
@@ -53,6 +54,7 @@ class OrdersKept:
     """Every acknowledged order is in the final list of every storefront."""
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Sent("books"), Succeeded("order"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -78,6 +80,7 @@ class OrdersKept:
 class OrdersSettled:
     """At the end, all parts agree: each order is filled, sold and charged, or refused because the item was sold out."""
 
+    timing = Timing.END_OF_RUN
     needs = (Sent("books"), Sent("sales"), Sent("charges"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -95,6 +98,7 @@ class SoldOnce:
     """No order is sold or charged twice."""
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Sent("sales"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -111,6 +115,7 @@ class NeverOversold:
     """No item is sold more often than it was in stock."""
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Sent("sales"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -131,6 +136,7 @@ class NeverOversold:
 class SoftStateBounded:
     """Stock that a customer saw was correct at some moment within the allowed age."""
 
+    timing = Timing.TRUE_TIMES
     needs = (Reported("stocked"), Succeeded("browse"))
 
     def judge(self, recording: Recording) -> CheckResult:

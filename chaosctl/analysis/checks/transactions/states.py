@@ -15,7 +15,7 @@ Compare the state tables in X/Open, "Distributed Transaction Processing: The XA 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE
+from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, Timing
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.event_types import RecordedEvent
@@ -32,6 +32,7 @@ class MonotoneStates:
     The pattern declares the order (`states`). An earlier state may return if a disk lost the later one.
     """
 
+    timing = Timing.NODE_ORDER
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -17,7 +17,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.check import untested_if_disk_lost
+from chaosctl.analysis.checks.check import Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.balances import Commit, Legs, calls_by_legs
@@ -34,6 +34,7 @@ class EventualAtomicity:
     """At the end, each transfer from before the grace period is complete, or its money is back."""
 
     rank = Rank.DATA
+    timing = Timing.END_OF_RUN
     needs = (Reported("committed"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -66,6 +67,7 @@ class EventualAtomicity:
 class AcksSettled:
     """Nodes accept each acknowledged transfer, and no refused one. `eventual-atomicity` checks that it then ends."""
 
+    timing = Timing.NODE_ORDER
     needs = (Reported("accepted_transfer"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -77,3 +77,10 @@ def test_a_complete_log_passes():
 
 def test_a_log_that_was_not_read_to_its_end_is_unknown():
     assert run_with_bug("not read to the end").check("kafka").result == "unknown"
+
+
+def test_a_stale_poll_is_no_loss_unless_it_is_final():
+    run = RecordingBuilder(nodes=2)
+    run.then("send", value=["k1", 71], result=0)
+    run.then("poll", value=FROM_START, result={}, node="n2")
+    assert run.check("kafka").result == "unknown"
