@@ -64,7 +64,10 @@ class DurableAnswers:
 
     def judge(self, recording: Recording) -> CheckResult:
         if early := events_of(recording, AnsweredEarly):
-            why = f'{early[0].node} answered "{early[0].answer}" before its disk had what the request changed.'
+            why = (
+                f'{early[0].node} answered "{early[0].answer}" before its disk had what the request changed. '
+                "Sync first, or set `is_replicated = True` on the role if a quorum already has the change on disk."
+            )
             evidence = (event_evidence(event, "answered too early") for event in early[:MAX_EXAMPLES])
             return violated(why, *evidence, answers=len(early))
         return passed("No node reported an answer before its sync.")

@@ -158,7 +158,8 @@ def test_an_answer_before_the_sync_fails_without_a_crash():
     assert run.check("durable-answers").result == "pass"
     result = run.events("n1 answered_early answer=write_ok").check("durable-answers")
     assert result.result == "fail"
-    assert result.why == 'n1 answered "write_ok" before its disk had what the request changed.'
+    assert result.why.startswith('n1 answered "write_ok" before its disk had what the request changed. Sync first')
+    assert "is_replicated = True" in result.why
 
 
 def test_a_simulated_node_may_take_longer_than_its_client_waits():
