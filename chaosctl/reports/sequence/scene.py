@@ -29,6 +29,7 @@ from chaosctl.reports.sequence.threads import (
     Sent,
     Thread,
     entries_between,
+    thread_of_command,
     with_causes,
 )
 from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
@@ -206,10 +207,10 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     if is_scripted(recording):
         scene = replace(scene, start_ns=0, calls=scene.calls | _by_index(_without_crowds(workload)))
     early = [] if failed or is_scripted(recording) else _early_calls(recording, scene)
-    scene = _with_logs(recording, scene, early)
+    scene = _with_named_calls(_with_logs(recording, scene, early), calls_of(recording))
 
     victim = _first_thread(scene.aimed_at) if scene.faults else _thread_with_a_loss(scene, workload)
-    threads = [*_evidence_threads(scene), *([] if victim is None else [victim])]
+    threads = [*scene.threads, *_evidence_threads(scene), *([] if victim is None else [victim])]
     threads += [event.thread for event in scene.milestone_events if event.thread is not None]
     chosen = [*scene.calls.values(), *(call for call in workload if call.invoked.index in threads)]
     if not is_scripted(recording):
@@ -379,6 +380,14 @@ def _went_to_leader(recording: Recording, call: Call) -> bool:
 
 
 # 2. The operations to follow.
+
+
+def _with_named_calls(scene: Scene, calls: Sequence[Call]) -> Scene:
+    """Return the scene with the operations whose commands its cited events name, as further evidence."""
+    threads = {thread_of_command(event, scene.messages) for event in scene.cited if isinstance(event, Emitted)}
+    named = _by_index(call for call in calls if call.invoked.index in threads)
+    evidence = replace(scene.evidence, calls=scene.evidence.calls.union(named))
+    return replace(scene, calls=named | scene.calls, evidence=evidence, threads=frozenset(named))
 
 
 def _without_crowds(calls: Sequence[Call]) -> list[Call]:

@@ -124,6 +124,22 @@ def with_causes(actions: Iterable[Action], threads: frozenset[int]) -> set[Actio
     return found
 
 
+def thread_of_command(event: Emitted, messages: Iterable[Sent]) -> Thread:
+    """Return the thread that first sent the command which an event names, or None if no message shows that.
+
+    It need not be the thread of the event: a node often applies a command when a message about a later one arrives.
+    A message may spread a command over several fields, so we look for its values in a row, however they are nested.
+    """
+    command = _flattened(event.row.fields.get("command", event.row.fields.get("value")))
+    if not any(isinstance(value, str) for value in command):  # Numbers alone also match terms and indexes.
+        return None
+    for message in messages:
+        values = _flattened(message.fields)
+        if any(values[start : start + len(command)] == command for start in range(len(values))):
+            return message.thread
+    return None
+
+
 def work_id(info: RunInfo, fields: dict[str, Any]) -> str:
     """Return the ID of the transaction or task in a message or an event, or in its first objects, or else ""."""
     inner = (value[0] if isinstance(value, list) and value else value for value in fields.values())
@@ -298,6 +314,13 @@ class _Tracker:
 def _content(node: str, fields: dict[str, Any]) -> tuple[str, str]:
     """Return what a message shares with its copies and retries."""
     return node, repr([item for item in fields.items() if item[0] != "msg_id"])
+
+
+def _flattened(value: Any) -> list[Any]:
+    """Return the strings, numbers and other plain values within a JSON value, in order."""
+    if isinstance(value, dict):
+        value = list(value.values())
+    return [plain for item in value for plain in _flattened(item)] if isinstance(value, list) else [value]
 
 
 def _ballots(fields: dict[str, Any]) -> set[Ballot]:
