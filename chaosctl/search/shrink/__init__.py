@@ -31,7 +31,7 @@ from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink.reduction import Reduction, ValueChange
 from chaosctl.search.shrink.single_faults import with_single_faults
-from chaosctl.search.shrink.single_messages import has_random_messages, record, simulated_script, without_chance
+from chaosctl.search.shrink.single_messages import has_random_messages, record, scripted_proposals, without_chance
 from chaosctl.support.errors import BadInput, RunError
 from chaosctl.support.text import safe_name
 
@@ -203,7 +203,9 @@ class _Shrinker:
 
     def _try_script(self, reduction: Reduction) -> None:
         if self._is_simulated and not reduction.smallest.workload.script:
-            reduction.try_script(simulated_script(reduction.smallest))
+            for proposal, _ in scripted_proposals(reduction.smallest):
+                if reduction.try_script(proposal):
+                    return
 
     def _still_fails(self, proposal: Experiment) -> bool:
         """Return whether a proposal is valid, and fails like the original in a majority of its runs."""

@@ -8,7 +8,7 @@ ones. If that is wrong, the result is not minimal, but it still fails.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from chaosctl.experiment.model import Experiment, ScriptStep, Table
+from chaosctl.experiment.model import Experiment, Table
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import Range, duration_text, short_toml_text
@@ -132,15 +132,17 @@ class Reduction:
         self.smallest = experiment
         self.lowered |= changes
 
-    def try_script(self, steps: list[ScriptStep]) -> None:
-        """Replace the random workload with a script, a fixed list of operations, if the experiment then still fails.
+    def try_script(self, scripted: Experiment) -> bool:
+        """Accept `smallest` with a script in place of its random workload if it still fails, and return whether it did.
 
-        Later reductions can remove single operations from that list.
+        Later reductions can remove single operations from the script.
         """
-        smaller = with_script(self.smallest, steps)
-        if self._fails(smaller):
-            self.lowered["workload.rate"] = ValueChange(_value_text(self.smallest.workload.rate), "a script")
-            self.smallest = smaller
+        if not self._fails(scripted):
+            return False
+        self._note_change(("workload", "rate"), "a script")
+        self._note_change(("duration",), scripted.duration)
+        self.smallest = scripted
+        return True
 
     def _repeat_less(self, fault: KeyPath) -> None:
         """Make a fault happen once or less often, and at an earlier occurrence of its trigger."""
@@ -202,21 +204,20 @@ class Reduction:
         smaller = _with_value(base or self.smallest, path, value)
         if not self._fails(smaller):
             return False
+        self._note_change(path, value)
+        self.smallest = smaller
+        return True
 
+    def _note_change(self, path: KeyPath, value: object) -> None:
+        """Note for the report that a key of `smallest` is about to get this value."""
+        before = _value_at(self.smallest, path)
+        if before == value:
+            return
         key = _key_text(path, self.smallest)
         is_time = path in KEYS_IN_SECONDS
         earlier_change = self.lowered.get(key)
         original = earlier_change.before if earlier_change else _value_text(before, is_time=is_time)
         self.lowered[key] = ValueChange(original, _value_text(value, is_time=is_time))
-        self.smallest = smaller
-        return True
-
-
-def with_script(experiment: Experiment, steps: list[ScriptStep]) -> Experiment:
-    """Return a copy in which clients send only these operations."""
-    without_load: dict[str, Any] = {"rate": None, "stages": [], "arrivals": "even", "retries": 0, "backoff": 0.0}
-    workload = experiment.workload.model_copy(update={"script": steps, **without_load})
-    return experiment.model_copy(update={"workload": workload})
 
 
 def _value_at(table: Any, path: KeyPath) -> Any:

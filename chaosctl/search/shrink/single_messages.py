@@ -15,7 +15,7 @@ get the same treatment. The new experiment only resembles the run, so its failur
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from itertools import product
+from itertools import product, starmap
 from typing import Any, TypeVar
 
 from chaosctl.analysis.history.recording import Recording
@@ -29,13 +29,14 @@ from chaosctl.experiment.model import (
     Match,
     NetworkTable,
     ScriptStep,
+    WorkloadTable,
     is_client,
 )
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss, Reorder
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation
-from chaosctl.search.shrink.reduction import Reduction, ValueChange, with_script
+from chaosctl.search.shrink.reduction import Reduction, ValueChange
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -48,6 +49,9 @@ MAX_SINGLE_MESSAGES = 30
 MAX_SEEDS = 20
 """Seeds to try, until the failure of one survives the change from random faults to faults on single messages."""
 
+GENERATED_LOAD_KEYS = ("rate", "stages", "arrivals", "burst", "retries", "backoff", "partition_writes")
+"""The keys of `[workload]` that a script replaces."""
+
 _Rule = TypeVar("_Rule", NetworkTable, LinkRule)
 
 
@@ -56,7 +60,8 @@ def without_chance(original: Experiment, fails: Callable[[Experiment], bool]) ->
     for attempt in filter(fails, _other_seeds_and_latencies(original)):
         reduction = Reduction(attempt, fails)
         reduction.shorten()
-        proposal = next(filter(fails, _proposals_without_chance(reduction.smallest)), None)
+        proposals = starmap(with_single_messages, scripted_proposals(reduction.smallest))
+        proposal = next(filter(fails, proposals), None)
         if proposal is None:
             continue
         # Most of its many faults go at once. They were never in the user's file, so the report omits them.
@@ -69,10 +74,19 @@ def without_chance(original: Experiment, fails: Callable[[Experiment], bool]) ->
     return None
 
 
-def simulated_script(experiment: Experiment) -> list[ScriptStep]:
-    """Simulate an experiment, and return its operations as a script."""
+def scripted_proposals(experiment: Experiment) -> Iterator[tuple[Experiment, Recording]]:
+    """Simulate an experiment, and yield copies whose scripts repeat its operations, each with the recording."""
     plan = make_plan(experiment, experiment.seed or 0)
-    return script_of(plan, record(plan), plan.experiment.duration)
+    recording = record(plan)
+    if recording is None:
+        return
+    no_load = {key: WorkloadTable.model_fields[key].get_default() for key in GENERATED_LOAD_KEYS}
+    # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
+    for duration_s in (experiment.duration, recording.info.end_ns / NS_PER_S):
+        # With an empty script and no rate, clients would send as fast as they can.
+        if steps := experiment.workload.script or script_of(plan, recording, duration_s):
+            workload = experiment.workload.model_copy(update={"script": steps, **no_load})
+            yield experiment.model_copy(update={"workload": workload, "duration": duration_s}), recording
 
 
 def has_random_messages(experiment: Experiment) -> bool:
@@ -133,10 +147,10 @@ def with_single_messages(experiment: Experiment, recording: Recording) -> Experi
     return experiment.model_copy(update={"network": network, "faults": [*kept, *faults[-MAX_FAULTS:]]})
 
 
-def script_of(plan: Plan, recording: Recording | None, duration_s: float) -> list[ScriptStep]:
+def script_of(plan: Plan, recording: Recording, duration_s: float) -> list[ScriptStep]:
     """Return the operations that clients sent within this time, without the final reads, as steps of a script."""
     steps = []
-    for row in recording.operations if recording else ():
+    for row in recording.operations:
         if row.type == "invoke" and not row.final and 0 <= row.time < to_ns(duration_s):
             step = {"at": f"{row.time}ns", "node": row.node, "f": row.f}
             steps.append(ScriptStep.model_validate(step | {"value": plan.workload.script_value(row.f, row.value)}))
@@ -158,18 +172,6 @@ def _other_seeds_and_latencies(original: Experiment) -> Iterator[Experiment]:
     variants = [original] if constant == original else [constant, original]
     for variant, offset in product(filter(has_random_messages, variants), range(MAX_SEEDS)):
         yield variant.model_copy(update={"seed": ((original.seed or 0) + offset) % 2**63})
-
-
-def _proposals_without_chance(experiment: Experiment) -> Iterator[Experiment]:
-    """Yield experiments that repeat the run of this one with a script and with faults on single messages."""
-    plan = make_plan(experiment, experiment.seed or 0)
-    recording = record(plan)
-    if recording is None:
-        return
-    # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
-    for duration_s in (experiment.duration, recording.info.end_ns / NS_PER_S):
-        proposal = with_single_messages(experiment.model_copy(update={"duration": duration_s}), recording)
-        yield with_script(proposal, experiment.workload.script or script_of(plan, recording, duration_s))
 
 
 def _changes_for_report(original: Experiment, attempt: Experiment) -> dict[str, ValueChange]:

@@ -1,0 +1,67 @@
+"""A shrunk experiment has the operations that its failure needs, and a diagram draws those that the evidence names."""
+
+from pathlib import Path
+
+import pytest
+
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.runner.run import run_in_simulation
+from chaosctl.search.shrink import Budget, shrink
+from tests.conftest import plan_of
+from tests.reports.sequence.test_sequence import rows_as_text
+
+SELFISH = """
+from chaosctl import Message, Pattern, Role
+
+class Read(Message):
+    key: int
+class ReadOk(Message):
+    value: None
+class Propose(Message):
+    owner: str
+    number: int
+
+class Replica(Role):
+    '''Applies its own first command at index 1, when a later request arrives.'''
+    requests = 0
+
+    async def on_read(self, read: Read) -> None:
+        self.requests = number = self.requests + 1
+        await self.send("n2" if self.node_id == "n1" else "n1", Propose(owner=self.node_id, number=number))
+        if number == %d:
+            self.emit("applied", index=1, command=[self.node_id, 1])
+        await self.reply(read, ReadOk(value=None))
+
+    async def on_propose(self, propose: Propose) -> None:
+        pass
+
+SELFISH = Pattern(
+    name="selfish", summary="", roles={"replica": Replica}, workloads=("key-value",), checks=("log-agreement",)
+)
+"""
+
+
+def plan_that_fails_at(request):
+    Path("selfish.py").write_text(SELFISH % request)
+    return plan_of(f"""
+        duration = "200ms"
+        system = {{ pattern = "{Path.cwd()}/selfish.py", nodes = 2 }}
+        workload = {{ rate = 100, options = {{ keys = 1, reads = 1.0 }} }}
+    """)
+
+
+def test_failure_that_needs_only_the_final_reads_gets_no_closed_loop():
+    assert not shrink(plan_that_fails_at(request=1).experiment, 1, Budget()).experiment.is_closed_loop
+
+
+def test_operations_of_the_grace_period_become_a_script():
+    result = shrink(plan_that_fails_at(request=5).experiment, 1, Budget())
+    assert len(result.experiment.workload.script) == 8  # The fifth request of each node is its final read.
+    assert result.lowered["workload.rate"] == ("100.0", "a script")
+
+
+@pytest.mark.parametrize("later_request", [2, 8])
+def test_diagram_draws_the_commands_that_other_requests_have_applied(tmp_path, later_request):
+    rows = rows_as_text(read_run(run_in_simulation(plan_that_fails_at(later_request), tmp_path).folder))
+    assert "n1>n2 propose, owner n1, number 1" in rows
+    assert "n2>n1 propose, owner n2, number 1" in rows
