@@ -134,3 +134,11 @@ def test_offers_follow_what_the_file_lets_a_seed_choose():
     experiments = draws(text, seeds=10)
     assert {each.system.pattern for each in experiments} == {"tcc", "single"}
     assert all(each.workload.timeout > 10 for each in experiments)
+
+
+def test_seeds_with_few_operations_write_before_they_read_and_reach_the_recovered_system():
+    text = 'system.pattern = "quorum-register"\nworkload = { rate = 2, burst = 1, options = { reads = 0.999 } }'
+    for experiment in draws(text, seeds=6):
+        operations = run_in_simulation(plan_of(dump(experiment)), None).recording.operations
+        assert operations[0].f == "write"
+        assert experiment.grace > 1 / experiment.workload.rate

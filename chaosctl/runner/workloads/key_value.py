@@ -45,6 +45,8 @@ class KeyValueOptions(Options, frozen=True):
     """Share of compare-and-set operations."""
     in_a_row: Count = 1
     """Operations on one key before the next key follows. With a `burst` of as many operations, they conflict."""
+    writes_first: bool = False
+    """Clients only write until one write has succeeded, because reads of an empty store compare nothing."""
 
     def shares(self) -> dict[str, float]:
         """Return the highest share of each operation: a cas of an unknown key becomes a write."""
@@ -62,12 +64,17 @@ class KeyValue(Workload):
     operations = ("read", "write", "cas")
     refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED}
     idempotent = frozenset({"read"})
-    swarm: ClassVar = {"workload.options.keys": [1, 2, 5], "workload.options.reads": [0.3, 0.7, 0.97]}
+    swarm: ClassVar = {
+        "workload.options.keys": [1, 2, 5],
+        "workload.options.reads": [0.3, 0.7, 0.97],
+        "workload.options.writes_first": [True],  # A seed may have only ten operations, and a storm fails most of them.
+    }
 
     def __post_init__(self) -> None:
         self._next_value = count(1)
         # The latest value of each key that any answer has shown. A cas expects this value, so that it can succeed.
         self._last_seen: dict[int, int | None] = dict.fromkeys(range(self.options.keys))
+        self._awaits_first_write = self.options.writes_first and self.options.reads < 1
         self._current_key = -1  # The key of the last operation. At first it is none of the keys.
         self._operations_left_on_key = 0
         self._keys = list(range(self.options.keys))  # Those in use.
@@ -82,6 +89,8 @@ class KeyValue(Workload):
         self._operations_left_on_key -= 1
 
         key = self._current_key
+        if self._awaits_first_write:
+            return Invocation("write", [key, next(self._next_value)])
         roll = random.random()
         if roll < self.options.reads:
             return Invocation("read", [key, None])
@@ -172,6 +181,7 @@ class KeyValue(Workload):
             self._last_seen[key] = reply["value"]
             return Outcome("ok", [key, reply["value"]])
         if invocation.f == "write":
+            self._awaits_first_write = False
             self._last_seen[key] = value
         else:
             _old, new = value

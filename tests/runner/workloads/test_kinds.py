@@ -348,3 +348,13 @@ def test_the_first_two_transfers_of_a_small_script_overdraw_only_together():
     assert first.value["from"] == second.value["from"]
     assert max(amounts) <= 30 < sum(amounts)
     assert [operation.node for operation in rest if operation.f == "audit"] == ["n2", "n3"]
+
+
+def test_writes_first_lasts_until_a_write_succeeds_and_adds_none_to_pure_reads():
+    workload = KeyValue(KeyValueOptions(reads=0.9, writes_first=True), NODES, {})
+    unanswered = generate(workload, 30)
+    assert {operation.f for operation in unanswered} == {"write"}
+    workload.outcome(unanswered[0], {})
+    assert "read" in {operation.f for operation in generate(workload, 30)}
+    only_reads = KeyValue(KeyValueOptions(reads=1, writes_first=True), NODES, {})
+    assert {operation.f for operation in generate(only_reads, 30)} == {"read"}
