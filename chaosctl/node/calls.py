@@ -21,6 +21,7 @@ from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.points import Point
 from chaosctl.node.role import MessageBroker, MessageT, Store
+from chaosctl.node.scheduler import TimeoutScope, WaitQueue
 from chaosctl.node.wire import tag_of
 
 
@@ -88,11 +89,14 @@ class RoleCalls:
         raise RpcError(ErrorCode.CRASH, text)
 
     async def sleep(self, seconds: float) -> None:
-        await self._node.host.sleep(self._node.clock.true_seconds(seconds))
+        await self._node.host.scheduler.sleep(self._node.clock.true_seconds(seconds))
         causes.follow_timer(next(self._node.timer_numbers))
 
-    def timeout(self, seconds: float) -> AbstractContextManager[Any]:
+    def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]:
         return self._node.clock.timeout(seconds)
+
+    def wait_queue(self) -> WaitQueue:
+        return self._node.host.scheduler.wait_queue()
 
     def now(self) -> float:
         return self._node.clock.now()

@@ -5,10 +5,10 @@ come too late, by the size of the jump. So roles can measure their deadlines wit
 """
 
 from contextlib import AbstractContextManager
-from typing import Any
 
 from chaosctl.node.host import Host
 from chaosctl.node.role import Role
+from chaosctl.node.scheduler import TimeoutScope
 from chaosctl.support.units import NS_PER_S
 
 
@@ -46,9 +46,9 @@ class NodeClock:
         elapsed_ns = self._host.now_ns() - self._anchor_run_time_ns
         return self._anchor_local_s + elapsed_ns * self.rate / NS_PER_S + self.offset
 
-    def timeout(self, seconds: float) -> AbstractContextManager[Any]:
-        """Return a cancel scope that expires after `seconds` of local time."""
-        return self._host.timeout(self.true_seconds(seconds))
+    def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]:
+        """Return a timeout that expires after `seconds` of local time."""
+        return self._host.scheduler.timeout(self.true_seconds(seconds))
 
     def true_seconds(self, seconds: float) -> float:
         """Convert a duration from local time to true run time."""

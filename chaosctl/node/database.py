@@ -20,12 +20,12 @@ from types import TracebackType
 from typing import Any, Protocol, Self
 
 import msgspec
-from trio.lowlevel import ParkingLot
 
 from chaosctl.node.clock import NodeClock
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point, PointTracker
 from chaosctl.node.role import LockTimeout, WriteCallback
+from chaosctl.node.scheduler import Scheduler, WaitQueue
 from chaosctl.node.store import DATABASE_PREFIX, NodeStore
 from chaosctl.node.tables import Changes, Cursor, Tables
 from chaosctl.node.wire import encode, value_decoder
@@ -329,22 +329,23 @@ class PreparedTransaction(msgspec.Struct):
 class RowLocks:
     """Exclusive row locks, granted in order of arrival. `timeout` is in seconds on the node's clock.
 
-    A locked row has a queue of the tasks that wait for it, a trio `ParkingLot`. A free row has no queue. `release`
+    A locked row has a queue of the tasks that wait for it. A free row has no queue. `release`
     passes a lock straight to the first task in the queue, so a newcomer can never take it in between.
 
     There is no deadlock detection. Of two transactions that wait for each other, one gives up after the lock timeout.
     """
 
-    def __init__(self, clock: NodeClock, timeout: float) -> None:
+    def __init__(self, scheduler: Scheduler, clock: NodeClock, timeout: float) -> None:
+        self._scheduler = scheduler
         self._clock = clock
         self._timeout = timeout
-        self._waiters: dict[str, ParkingLot] = {}  # Has an entry for each locked row.
+        self._waiters: dict[str, WaitQueue] = {}  # Has an entry for each locked row.
 
     async def acquire(self, key: str) -> None:
         """Lock a row. Raises LockTimeout if it does not become free in time."""
         waiters = self._waiters.get(key)
         if waiters is None:
-            self._waiters[key] = ParkingLot()
+            self._waiters[key] = self._scheduler.wait_queue()
             return
         with self._clock.timeout(self._timeout):
             await waiters.park()
@@ -358,11 +359,10 @@ class RowLocks:
         """
         for key in keys:
             assert key not in self._waiters, f"two prepared transactions hold {key}"
-            self._waiters[key] = ParkingLot()
+            self._waiters[key] = self._scheduler.wait_queue()
 
     def release(self, keys: Iterable[str]) -> None:
         """Pass each lock to its next waiter, or free it."""
         for key in keys:
-            woken_tasks = self._waiters[key].unpark()
-            if not woken_tasks:
+            if not self._waiters[key].unpark():
                 del self._waiters[key]

@@ -1,7 +1,7 @@
 """Decodes a node's input, and routes each message to the code that waits for it.
 
 - A reply goes to the `Role.rpc` call that waits for it.
-- Any other message goes to the `on_<type>` handler of a role, which runs in a worker task.
+- Any other message goes to the `on_<type>` handler of a role, which runs in a task of its own.
 - The runner sends control messages to inject faults. The node itself handles those.
 
 For speed, the dispatcher first decodes a line as one of the types that have a handler. Most replies to RPCs have no
@@ -24,12 +24,14 @@ Validation calls `handler_table` too, and so reports a malformed handler before 
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Mapping
-from functools import lru_cache, partial
+from collections.abc import Awaitable, Callable, Mapping
+from contextvars import copy_context
+from functools import lru_cache
 from typing import Any, NamedTuple, get_type_hints
 
 import msgspec
 
+from chaosctl.node import causes
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import CONTROL_MESSAGES, RUNNER, Error, ErrorCode, Init, InitOk, Message, Request, RpcError
 from chaosctl.node.role import LockTimeout, Role
@@ -43,11 +45,16 @@ from chaosctl.node.wire import (
     tag_of,
     value_decoder,
 )
-from chaosctl.node.workers import Handler, WorkerPool
 from chaosctl.support.errors import BadInput
+
+Handler = Callable[[Any], Awaitable[None]]
+"""Handles one message. Each handler takes its own class of message."""
 
 ControlHandlers = Mapping[type[Message], Callable[[Any], None]]
 """Handlers of the messages that only the runner may send, by message class."""
+
+MAX_EARLY_MESSAGES = 10_000
+"""Messages that may wait for init, or for the roles to start; further ones are dropped and reported."""
 
 SPECIAL_HANDLERS = frozenset({"on_operator", "on_error"})
 """Methods that start with `on_`, but that the node calls by other rules.
@@ -62,12 +69,13 @@ RESERVED_MESSAGES = (Init, InitOk, Error, *CONTROL_MESSAGES)
 class Dispatcher:
     """Routes the input of a node, from its start until its next crash."""
 
-    def __init__(
-        self, node: Incarnation, workers: WorkerPool, roles: Mapping[str, Role], control_handlers: ControlHandlers
-    ) -> None:
+    def __init__(self, node: Incarnation, roles: Mapping[str, Role], control_handlers: ControlHandlers) -> None:
         self._events = node.events
         self._rpcs = node.rpcs
-        self._workers = workers
+        self._spawn = node.host.scheduler.spawn
+        self._context = copy_context()  # Each handler starts with a copy, so it inherits nothing from another.
+        self.backlog: list[tuple[Handler, Message, int]] | None = []
+        """The messages that wait for the roles to start. None once they have started."""
         self._encoder = node.encoder
         self._transmit = node.transmit
         self._control_handlers = control_handlers
@@ -79,18 +87,31 @@ class Dispatcher:
         self._decode = table.decode
         self._known_tags = table.tags
         for message_class, method in table.handlers.items():
-            handler = getattr(role_by_class[method.role], method.name)
-            run_handler = self._handle_unless_duplicate if issubclass(message_class, Request) else self._handle
-            self._handlers[message_class] = partial(run_handler, handler)
+            self._handlers[message_class] = getattr(role_by_class[method.role], method.name)
 
         self._error_handlers: list[Handler] = []  # For errors that no RPC waits for.
         for role in roles.values():
             on_error = getattr(role, "on_error", None)
             if on_error is not None:
-                self._error_handlers.append(partial(self._handle, on_error))
+                self._error_handlers.append(on_error)
+
+    def open(self) -> None:
+        """Start handling messages, beginning with those that have waited."""
+        backlog, self.backlog = self.backlog, None
+        for handler, message, message_id in backlog or ():
+            self.submit(handler, message, message_id)
+
+    def submit(self, handler: Handler, message: Message, message_id: int = 0) -> None:
+        """Run `handler(message)` in a new task, once the roles have started. `message_id` is that of its envelope."""
+        if self.backlog is None:
+            self._spawn(self._context, self._handle, handler, message, message_id)
+        elif len(self.backlog) < MAX_EARLY_MESSAGES:
+            self.backlog.append((handler, message, message_id))
+        else:
+            self._events.count_dropped("a message came while too many waited for the roles to start")
 
     def receive(self, line: bytes) -> None:
-        """Route one line without blocking. Its handler runs later, in a worker task."""
+        """Route one line without blocking. Its handler runs later, in a new task."""
         try:
             envelope = self._decode(line)
         except msgspec.DecodeError as error:
@@ -104,7 +125,7 @@ class Dispatcher:
 
         handler = self._handlers.get(type(message))
         if handler is not None:
-            self._workers.submit(handler, message, envelope.id)
+            self.submit(handler, message, envelope.id)
         elif isinstance(message, Error):
             self._receive_error(message, envelope.id)
         elif message.src == RUNNER:
@@ -117,12 +138,11 @@ class Dispatcher:
         """Answer a duplicate `init` without starting the roles again."""
         self._transmit(self._encoder.encode_reply(init.src, InitOk(), init.msg_id))
 
-    async def _handle_unless_duplicate(self, handler: Handler, request: Request) -> None:
-        if self._duplicates.admit(request):
-            await self._handle(handler, request)
-
-    async def _handle(self, handler: Handler, message: Message) -> None:
+    async def _handle(self, handler: Handler, message: Message, message_id: int) -> None:
         """Run a handler, and turn RpcError or LockTimeout into an error reply. Other exceptions end the node."""
+        if isinstance(message, Request) and not self._duplicates.admit(message):
+            return
+        causes.serve(message_id)
         try:
             await handler(message)
         except RpcError as failure:
@@ -175,7 +195,7 @@ class Dispatcher:
         if not self._error_handlers:
             self._events.count_dropped("an error that no request waits for")
         for handler in self._error_handlers:
-            self._workers.submit(handler, error, message_id)
+            self.submit(handler, error, message_id)
 
     def _reply_error(self, src: str, msg_id: int | None, error: Error) -> None:
         if msg_id is None:

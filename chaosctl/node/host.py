@@ -11,12 +11,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from contextlib import AbstractContextManager
 from typing import Any, Protocol
 
 import msgspec
 
 from chaosctl.node.messages import PointAction
+from chaosctl.node.scheduler import Scheduler
 from chaosctl.support.errors import BadInput
 
 DEFAULT_FAILURE_TIMEOUT_S = 0.05
@@ -32,22 +32,17 @@ SETTINGS_VARIABLE = "CHAOSCTL_NODE"
 class Host(Protocol):
     """The services that a runtime provides to one incarnation of a node."""
 
-    disk: Disk
+    @property
+    def disk(self) -> Disk: ...
+
+    @property
+    def scheduler(self) -> Scheduler: ...
 
     def now_ns(self) -> int:
         """Return the run's true time in nanoseconds; the node applies its own clock's rate and offset."""
 
-    async def sleep(self, seconds: float) -> None:
-        """Sleep for `seconds` of true run time."""
-
-    def timeout(self, seconds: float) -> AbstractContextManager[Any]:
-        """Return a trio cancel scope that expires after `seconds` of true run time.
-
-        It does not expire while a fault has paused the node.
-        """
-
     def transmit(self, line: bytes) -> None:
-        """Write one line of JSON, given without its newline. Does nothing after a crash."""
+        """Write one line of JSON, given without its newline. Does nothing once the node has crashed or failed."""
 
     def is_drained(self) -> bool:
         """Return whether all transmitted lines have left the node, so that a crash cannot lose them."""

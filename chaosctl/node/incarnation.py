@@ -68,7 +68,7 @@ class Backends:
         return RoleStore(node.store, node.points, role)
 
     def database(self, node: Incarnation, role: str, lock_timeout: float) -> Database:
-        locks = RowLocks(node.clock, lock_timeout)
+        locks = RowLocks(node.host.scheduler, node.clock, lock_timeout)
         return EmbeddedDatabase(node.store, node.points, role, locks, incarnation=node.number)
 
     def broker(self, node: Incarnation, role: str) -> MessageBroker | None:  # noqa: ARG002 - for subclasses.

@@ -1,13 +1,13 @@
 """A node hosts the roles of a pattern. Its `Host` provides the clock, the disk and the output, real or simulated.
 
-The runtime calls `run` once, and `receive` for each line of input. The node then goes through three stages:
+The runtime calls `receive` for each line of input, and runs the tasks that the node spawns. There are three stages:
 
 - Until the message `init` tells the node its name, it only queues lines in `_early_lines`.
 - On `init` it loads its disk, and creates and starts its roles. Replies to RPCs already reach a role that is starting,
-  but messages for handlers wait in the `WorkerPool`.
+  but messages for handlers wait in the `Dispatcher`.
 - It replies `init_ok`, and handles the messages that have waited and all further ones.
 
-The node runs until it is cancelled, a fault crashes it, a sync fails, or a role raises an unexpected exception. A
+The node runs until its host ends it, a fault crashes it, a sync fails, or a role raises an unexpected exception. A
 restart creates a new `Node` on the same disk.
 """
 
@@ -18,11 +18,10 @@ from itertools import count
 from typing import Any
 
 import msgspec
-import trio
 
 from chaosctl.node.calls import RoleCalls
 from chaosctl.node.clock import NodeClock
-from chaosctl.node.dispatch import ControlHandlers, Dispatcher
+from chaosctl.node.dispatch import MAX_EARLY_MESSAGES, ControlHandlers, Dispatcher
 from chaosctl.node.host import ArmedPoint, Host, Settings
 from chaosctl.node.incarnation import Backends, Incarnation
 from chaosctl.node.messages import Arm, Clock, Disarm, Disconnect, Disk, Error, Init, InitOk, Operator
@@ -35,7 +34,6 @@ from chaosctl.node.rpcs import PendingRpcs
 from chaosctl.node.seeds import LazyRandom
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import IDS_PER_INCARNATION, MessageEncoder, envelope_decoder
-from chaosctl.node.workers import MAX_EARLY_MESSAGES, WorkerPool
 from chaosctl.support.errors import BadInput
 
 # `Error` is here only to make a union. For a single class, msgspec would accept a body without a `type`.
@@ -53,28 +51,19 @@ class Node:
         self._role_classes = pattern.role_classes(settings.broken)
         self._options = _read_options(pattern, settings.options)
 
-        self._nursery: trio.Nursery | None = None
         self._context = copy_context()
         self._init: Init | None = None
         self._early_lines: list[bytes] = []  # Lines received before the roles exist.
         self._dropped_early_count = 0  # Lines that did not fit there.
-        self._dispatcher: Dispatcher | None = None  # Exists from `init` until the node ends.
-        self._has_ended = False
+        self._dispatcher: Dispatcher | None = None  # Exists from `init` on.
         self.passes: dict[str, int] = {}
         """How often the node has passed each point."""
-
-    async def run(self) -> None:
-        """Run the node until cancelled. Unhandled exceptions of roles propagate from here."""
-        async with trio.open_nursery() as self._nursery:
-            if self._init is not None:  # It arrived before there was a nursery to start the roles in.
-                self._spawn(self._start, self._init)
-            await trio.sleep_forever()
 
     def receive(self, line: bytes) -> None:
         """Accept one line of input without blocking."""
         if self._dispatcher is not None:
             self._dispatcher.receive(line)
-        elif not self._has_ended:
+        else:
             self._receive_early(line)
 
     def _receive_early(self, line: bytes) -> None:
@@ -82,9 +71,7 @@ class Node:
         init = _read_init(line) if self._init is None else None
         if init is not None:
             self._init = init
-            if self._nursery is not None:  # Otherwise `run` will start the roles.
-                # A new task copies the current context variables. They must be the node's, and not our caller's.
-                self._context.run(self._spawn, self._start, init)
+            self._host.scheduler.spawn(self._context, self._start, init)
         elif len(self._early_lines) < MAX_EARLY_MESSAGES:
             self._early_lines.append(line)
         else:
@@ -98,8 +85,7 @@ class Node:
         calls = {name: RoleCalls(node, name, is_replicated=classes[name].is_replicated) for name in classes}
         roles = {name: role_class(calls[name]) for name, role_class in classes.items()}
 
-        workers = WorkerPool(self._spawn, node.events.count_dropped)
-        self._dispatcher = Dispatcher(node, workers, roles, self._control_handlers(node, workers, roles))
+        self._dispatcher = Dispatcher(node, roles, self._control_handlers(node, roles))
         self._spawn(node.store.commit_forever, partial(self._report_and_crash, node.events))
 
         self._dispatch_early_lines(self._dispatcher, node.events)
@@ -109,7 +95,7 @@ class Node:
         for role in roles.values():
             await role.start()
         node.transmit(node.encoder.encode_reply(init.src, InitOk(), init.msg_id))
-        workers.open()
+        self._dispatcher.open()
 
     def _dispatch_early_lines(self, dispatcher: Dispatcher, events: EventReporter) -> None:
         for line in self._early_lines:
@@ -129,7 +115,7 @@ class Node:
         placement = self._pattern.place(init.node_ids, settings.placement or {})
         encoder = MessageEncoder(init.node_id, nodes, settings.incarnation, names_causes=settings.events)
         store = NodeStore(self._host, settings.disk_sync, settings.lose_tail)
-        events = EventReporter(settings, encoder, store, self._transmit)
+        events = EventReporter(settings, encoder, store, self._host.transmit)
         events.start(self._host)
         return Incarnation(
             number=settings.incarnation,
@@ -141,26 +127,27 @@ class Node:
             host=self._host,
             clock=NodeClock(self._host),
             encoder=encoder,
-            points=PointTracker(self._host, settings.armed, events.report, self._crash, store.unsynced_keys),
+            points=PointTracker(self._host, settings.armed, events.report, self._host.crash, store.unsynced_keys),
             store=store,
             events=events,
             timer_numbers=count(settings.incarnation * IDS_PER_INCARNATION + 1),
-            rpcs=PendingRpcs(),
+            rpcs=PendingRpcs(self._host.scheduler),
             duplicates=DuplicateFilter(store),
-            transmit=self._transmit,
+            transmit=self._host.transmit,
             spawn=self._spawn,
             backends=self._backends,
         )
 
-    def _control_handlers(self, node: Incarnation, workers: WorkerPool, roles: dict[str, Role]) -> ControlHandlers:
+    def _control_handlers(self, node: Incarnation, roles: dict[str, Role]) -> ControlHandlers:
         """Return what the node does with each message by which the runner injects a fault or ends it."""
 
         def arm_point(arm: Arm) -> None:
             node.points.arm(ArmedPoint(arm.name, arm.nth, arm.action, seen=arm.seen, stall=arm.stall))
 
         def operate(operator: Operator) -> None:
+            assert self._dispatcher is not None, "it has called this handler"
             for role in roles.values():
-                workers.submit(partial(_run_operator_command, role), operator)
+                self._dispatcher.submit(partial(_run_operator_command, role), operator)
 
         return {
             Clock: lambda clock: node.clock.set(clock.rate, clock.offset, clock.drifted),
@@ -171,39 +158,12 @@ class Node:
             Operator: operate,
         }
 
-    def _transmit(self, line: bytes) -> None:
-        if not self._has_ended:
-            self._host.transmit(line)
-
     def _spawn(self, function: Callable[..., Awaitable[None]], *arguments: Any) -> None:
-        assert self._nursery is not None, "a node's tasks begin after run()"
-        self._nursery.start_soon(self._run_task, function, *arguments)
-
-    async def _run_task(self, function: Callable[..., Awaitable[None]], *arguments: Any) -> None:
-        """Run a task of the node, and silence the node at once if the task fails or is cancelled.
-
-        Other tasks may still run for a moment while trio cancels them. A killed process would send nothing more, so
-        they must not either.
-        """
-        has_succeeded = False
-        try:
-            await function(*arguments)
-            has_succeeded = True
-        finally:
-            if not has_succeeded:
-                self._stop_input_and_output()
+        self._host.scheduler.spawn(copy_context(), _call, function, *arguments)
 
     async def _report_and_crash(self, events: EventReporter, why: str) -> None:
         events.report_problem(why)
-        await self._crash(why)
-
-    async def _crash(self, why: str) -> None:
-        self._stop_input_and_output()
         await self._host.crash(why)
-
-    def _stop_input_and_output(self) -> None:
-        self._has_ended = True
-        self._dispatcher = None
 
 
 def _read_options(pattern: Pattern, options: dict[str, Any]) -> Options:
@@ -227,3 +187,8 @@ def _read_init(line: bytes) -> Init | None:
 
 async def _run_operator_command(role: Role, operator: Operator) -> None:
     await role.on_operator(operator.command, operator.arguments)
+
+
+async def _call(function: Callable[..., Awaitable[None]], *arguments: Any) -> None:
+    """Call a function inside its new task. A role may spawn one that acts before it returns something to await."""
+    await function(*arguments)

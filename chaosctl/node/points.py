@@ -122,7 +122,7 @@ class PointTracker:
         if armed.action == "crash":
             await self._crash(f"crash at {name}#{nth}")
         elif armed.action == "stall":
-            await self._host.sleep(armed.stall)
+            await self._host.scheduler.sleep(armed.stall)
 
 
 class _Wildcard(NamedTuple):

@@ -14,15 +14,12 @@ Birrell and Nelson, "Implementing Remote Procedure Calls" (1984); Ongaro, "Conse
 (2014), section 6.3.
 """
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from chaosctl.node.messages import INDEFINITE_ERRORS, Message, Request
 from chaosctl.node.role import Store
+from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import encode, tag_of, value_decoder
-
-if TYPE_CHECKING:  # Patterns import this module, and must load without trio.
-    from chaosctl.node.store import NodeStore
-
 
 RequestT = TypeVar("RequestT", bound=Request)
 
@@ -56,7 +53,7 @@ def on_behalf_of(body: RequestT, request: Message) -> RequestT:
 class DuplicateFilter:
     """Filters duplicates of requests that the node has seen since its start, or has ever refused."""
 
-    def __init__(self, store: "NodeStore") -> None:
+    def __init__(self, store: NodeStore) -> None:
         self._store = store
         self._highest_seen: dict[str, int] = {}  # By `_refusal_key`, so for each type of request and each client.
 

@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar, Typ
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
+from chaosctl.node.scheduler import Lock, Signal, TimeoutScope, WaitQueue
 from chaosctl.node.tables import Changes, Cursor
 
 if TYPE_CHECKING:  # typing.TypeVar has no `default` before Python 3.13.
@@ -106,9 +107,20 @@ class Role(Generic[OptionsT_co]):
         """Wait, by this node's own clock."""
         await self._calls.sleep(seconds)
 
-    def timeout(self, seconds: float) -> AbstractContextManager[Any]:
-        """Return a cancel scope like `trio.move_on_after`, but on this node's clock."""
+    def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]:
+        """Return a context manager that leaves its block, where it waits, after `seconds` on this node's clock.
+
+        After `with self.timeout(1) as scope:`, `scope.cancelled_caught` says whether that has happened.
+        """
         return self._calls.timeout(seconds)
+
+    def lock(self) -> Lock:
+        """Return a new lock. `async with lock:` lets one task of this node in at a time, in the order of arrival."""
+        return Lock(self._calls.wait_queue())
+
+    def signal(self) -> Signal:
+        """Return a new signal. `await signal.wait()` returns once a task of this node has called `signal.set()`."""
+        return Signal(self._calls.wait_queue())
 
     def now(self) -> float:
         """Return the time in seconds on this node's clock, which may be wrong."""
@@ -253,7 +265,8 @@ class Calls(Protocol):
     async def reply(self, request: Message, body: Message) -> None: ...
     async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT: ...
     async def sleep(self, seconds: float) -> None: ...
-    def timeout(self, seconds: float) -> AbstractContextManager[Any]: ...
+    def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]: ...
+    def wait_queue(self) -> WaitQueue: ...
     def now(self) -> float: ...
     def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None: ...
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None: ...

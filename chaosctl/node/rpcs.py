@@ -8,16 +8,16 @@ This module has no timeouts. The waiting task cancels its own wait, and `deliver
 
 from __future__ import annotations
 
-import trio
-
 from chaosctl.node import causes
 from chaosctl.node.messages import Message
+from chaosctl.node.scheduler import Scheduler, WaitQueue
 
 
 class PendingRpcs:
     """The requests of this node that wait for an answer, by msg_id."""
 
-    def __init__(self) -> None:
+    def __init__(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
         self._waiting: dict[int, _Rpc] = {}
 
     async def wait(self, msg_id: int, reply_type: type[Message]) -> Message:
@@ -26,10 +26,10 @@ class PendingRpcs:
         `reply_type` only tells the dispatcher how to decode the reply. The other node may answer with an error or with
         another type, so the caller must check the result.
         """
-        rpc = _Rpc(reply_type)
+        rpc = _Rpc(reply_type, self._scheduler.wait_queue())
         self._waiting[msg_id] = rpc
         try:
-            await rpc.is_answered.wait()
+            await rpc.caller.park()
         finally:
             self._waiting.pop(msg_id, None)  # For a cancelled wait. Otherwise `deliver` has removed it.
         causes.follow(rpc.reply_id)
@@ -41,7 +41,7 @@ class PendingRpcs:
         if rpc is None:
             return False
         rpc.reply, rpc.reply_id = message, envelope_id
-        rpc.is_answered.set()
+        rpc.caller.unpark()
         return True
 
     def expected_type(self, msg_id: int) -> type[Message] | None:
@@ -54,9 +54,9 @@ class _Rpc:
     """One call that waits for its reply."""
 
     reply: Message
-    """Exists once `is_answered` is set."""
+    """Exists once `deliver` has woken the caller."""
     reply_id: int
 
-    def __init__(self, reply_type: type[Message]) -> None:
+    def __init__(self, reply_type: type[Message], caller: WaitQueue) -> None:
         self.reply_type = reply_type
-        self.is_answered = trio.Event()
+        self.caller = caller

@@ -18,11 +18,10 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any, Protocol
 
-from trio.lowlevel import ParkingLot
-
 from chaosctl.node.host import Host
 from chaosctl.node.messages import Disk
 from chaosctl.node.points import Point, PointTracker
+from chaosctl.node.scheduler import WaitQueue
 from chaosctl.node.wire import encode, value_decoder
 from chaosctl.support.units import to_ns
 
@@ -50,10 +49,10 @@ class NodeStore:
         self._host = host
         self.memory = host.disk.load(lost_syncs)
         self._next_writes: dict[str, bytes | None] = {}  # None deletes the key.
-        self._next_batch = _Batch()
+        self._next_batch = _Batch(host.scheduler.wait_queue())
         self._committing_batch: _Batch | None = None  # None while the disk is idle.
         self._is_commit_requested = False
-        self._idle_committer = ParkingLot()  # `commit_forever` sleeps here between commits.
+        self._idle_committer = host.scheduler.wait_queue()  # `commit_forever` sleeps here between commits.
 
         self._sync_s = sync_s
         self._fault_delay_s = 0.0
@@ -125,7 +124,7 @@ class NodeStore:
             self._is_commit_requested = False
 
             self.before_commit()
-            batch, self._next_batch = self._next_batch, _Batch()
+            batch, self._next_batch = self._next_batch, _Batch(self._host.scheduler.wait_queue())
             writes, self._next_writes = self._next_writes, {}
             self._committing_batch = batch
             try:
@@ -195,6 +194,6 @@ class RoleStore:
 class _Batch:
     """The tasks and callbacks that wait for one commit."""
 
-    def __init__(self) -> None:
-        self.waiters = ParkingLot()
+    def __init__(self, waiters: WaitQueue) -> None:
+        self.waiters = waiters
         self.callbacks: list[Callable[[], None]] = []

@@ -10,7 +10,7 @@ import gc
 import signal
 import threading
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 
 import trio
 
@@ -116,7 +116,7 @@ def _host_simulation(
 ) -> None:
     """Run `main` and update `status`. A simulation that exceeds its event limit is recorded as incomplete."""
     from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
-    from chaosctl.runner.runtimes.virtual_clock import LimitReached
+    from chaosctl.runner.runtimes.virtual_clock import Interrupted, LimitReached
 
     plan.experiment.code.activate()
 
@@ -126,13 +126,12 @@ def _host_simulation(
             for node in plan.subject.nodes:
                 conductor.members.arm(node, ArmedPoint(EVERY_POINT, EVERY_PASS, "report"))
         try:
-            with interrupts.cancellable() if interrupts else nullcontext():
-                await _run_and_update_status(main, conductor, status)
+            await _run_and_update_status(main, conductor, status)
         finally:
             status.stderr = {node: runtime.stderr(node) for node in plan.subject.nodes}
 
     try:
-        with interrupts or nullcontext():
+        with interrupts or nullcontext(), suppress(Interrupted):
             run_simulated(
                 plan.seed,
                 root_task,
@@ -176,7 +175,7 @@ class _Interrupts:
     It is a context manager. A second signal does not disturb the cleanup.
 
     Enter it around `trio.run`, so that no KeyboardInterrupt hits trio's startup or shutdown.
-    `trio.open_signal_receiver` would need a task, and an extra task changes the random order in a simulation.
+    A simulation needs no `cancellable` block, because its clock watches `status.interrupted`.
     """
 
     def __init__(self, status: RunStatus) -> None:

@@ -54,7 +54,7 @@ def run_on_processes(
     recorder = Recorder.to_folder(folder.path)
     status = RunStatus()
     with folder.saving_on_error(recorder, status):
-        host_on_processes(partial(conduct, watch=watch), plan, folder, recorder, status, make_driver)
+        host_on_processes(partial(_conduct_watched, watch=watch), plan, folder, recorder, status, make_driver)
         return _conclude(plan, folder, recorder, status, is_instance=make_driver is not None)
 
 
@@ -76,18 +76,22 @@ def run_in_simulation(plan: Plan, results_folder: Path | None, *, recorder: Reco
         return _conclude(plan, folder, recorder, status)
 
 
-async def conduct(conductor: Conductor, watch: Watcher | None = None) -> None:
+async def conduct(conductor: Conductor) -> None:
     """Take a run through its phases, which `conductor.py` describes."""
+    with closing(conductor):
+        await conductor.start()
+        await conductor.run_load_and_faults()
+        await conductor.run_grace_period()
+        await conductor.wait_for_reads()
+        await conductor.send_final_reads()
+        await conductor.wait_for_writes()  # Last, because a write could hide lost data from the final reads.
+
+
+async def _conduct_watched(conductor: Conductor, watch: Watcher | None) -> None:
     async with trio.open_nursery() as nursery:
         if watch is not None:
             nursery.start_soon(watch, conductor)
-        with closing(conductor):
-            await conductor.start()
-            await conductor.run_load_and_faults()
-            await conductor.run_grace_period()
-            await conductor.wait_for_reads()
-            await conductor.send_final_reads()
-            await conductor.wait_for_writes()  # Last, because a write could hide lost data from the final reads.
+        await conduct(conductor)
         nursery.cancel_scope.cancel()
 
 

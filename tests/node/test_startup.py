@@ -5,6 +5,7 @@
 
 import pytest
 import trio
+from chaosctl.node.workers import MAX_EARLY_MESSAGES
 
 from chaosctl.node.dispatch import handler_table
 from chaosctl.node.host import Settings
@@ -12,7 +13,6 @@ from chaosctl.node.messages import ErrorCode, Message
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Options
 from chaosctl.node.role import Role
-from chaosctl.node.workers import MAX_EARLY_MESSAGES
 from chaosctl.support.errors import BadInput
 from tests.node.fake_host import FakeHost, Probe, in_virtual_time, make_pattern
 

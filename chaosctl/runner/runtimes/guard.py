@@ -24,8 +24,6 @@ from contextvars import ContextVar
 from types import FrameType, ModuleType
 from typing import Any, NamedTuple
 
-import trio
-
 from chaosctl.support.error_messages import user_files
 
 current_node: ContextVar[str | None] = ContextVar("current_node", default=None)
@@ -36,7 +34,6 @@ DETERMINISTIC_PACKAGES = ("patterns.", "node.", "faults.", "runner.workloads.")
 
 TRUSTED_PACKAGES = (
     "trio",
-    "outcome",
     "msgspec",
     "importlib",
     "_frozen_importlib",
@@ -90,7 +87,8 @@ class Guard:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._open_blocks = 0
+        self.threads: list[int] = []
+        """The thread of each open block."""
         self._originals: _FunctionsByOwner = defaultdict(dict)
         self.replacements: _FunctionsByOwner = defaultdict(dict)
         for owner, names, instead in FORBIDDEN_CALLS:
@@ -100,13 +98,13 @@ class Guard:
 
     def __enter__(self) -> None:
         with self._lock:
-            self._open_blocks += 1
+            self.threads.append(threading.get_ident())
             _install(self.replacements)
 
     def __exit__(self, *_error: object) -> None:
         with self._lock:
-            self._open_blocks -= 1
-            if not self._open_blocks:
+            self.threads.remove(threading.get_ident())
+            if not self.threads:
                 _install(self._originals)
 
 
@@ -141,7 +139,7 @@ def _make_guarded(owner: Any, name: str, instead: str) -> Callable[..., Any]:
 
 def _is_user_frame(frame: FrameType) -> bool:
     """Return whether a frame is the user's code in this run, such as a workload, which runs outside of nodes."""
-    return frame.f_code.co_filename in user_files and trio.lowlevel.in_trio_run()
+    return frame.f_code.co_filename in user_files and threading.get_ident() in GUARD.threads
 
 
 def _must_be_deterministic(module: str) -> bool:

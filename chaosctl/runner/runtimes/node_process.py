@@ -16,10 +16,10 @@ import sys
 import tempfile
 import time
 from collections.abc import AsyncIterator, Mapping
-from contextlib import AbstractContextManager
+from contextvars import Context
 from pathlib import Path
 from types import TracebackType
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import trio
 
@@ -27,6 +27,7 @@ from chaosctl.node.host import MAX_LOST_SYNCS, Disk, Settings, run_time_ns
 from chaosctl.node.incarnation import Backends
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
+from chaosctl.node.scheduler import TaskFunction, WaitQueue
 from chaosctl.support.error_messages import node_exit_line
 from chaosctl.support.errors import NODE_EXIT_PREFIX, BadInput, ExitCode
 from chaosctl.support.extensions import BACKENDS
@@ -83,7 +84,7 @@ class StdioHost:
     def __init__(self, settings: Settings, directory: Path) -> None:
         self.disk: Disk = SqliteDisk(directory, settings.slowdown)
         self.stdout = Stdout(STDOUT)
-        self.transmit = self.stdout.write
+        self.scheduler = TrioScheduler(settings.slowdown)
         self.is_drained = self.stdout.is_drained
         self._points = PointCounters(directory / "points")
         self._origin_ns = settings.origin_ns or time.monotonic_ns()
@@ -92,11 +93,9 @@ class StdioHost:
     def now_ns(self) -> int:
         return run_time_ns(self._origin_ns, self._slowdown)
 
-    async def sleep(self, seconds: float) -> None:
-        await trio.sleep(seconds * self._slowdown)
-
-    def timeout(self, seconds: float) -> AbstractContextManager[trio.CancelScope]:
-        return trio.move_on_after(seconds * self._slowdown)
+    def transmit(self, line: bytes) -> None:
+        if not self.scheduler.has_ended:
+            self.stdout.write(line)
 
     async def crash(self, why: str) -> NoReturn:
         """Drain stdout and kill this process."""
@@ -111,6 +110,42 @@ class StdioHost:
 
     def record_point(self, name: str, count: int) -> None:
         self._points.write(name, count)
+
+
+class TrioScheduler:
+    """Implements `Scheduler` on trio. Set `nursery` before the node gets its first line."""
+
+    nursery: trio.Nursery
+
+    def __init__(self, slowdown: float = 1.0) -> None:
+        self._slowdown = slowdown
+        self.has_ended = False
+        """Whether a task has failed or was cancelled.
+
+        Other tasks may still run for a moment while trio cancels them. A killed process would send nothing more, so
+        they must not either.
+        """
+
+    def spawn(self, context: Context, function: TaskFunction, *arguments: Any) -> None:
+        context.run(self.nursery.start_soon, self._run_task, function, *arguments)
+
+    async def sleep(self, seconds: float) -> None:
+        await trio.sleep(max(seconds, 0) * self._slowdown)
+
+    def timeout(self, seconds: float) -> trio.CancelScope:
+        return trio.move_on_after(max(seconds, 0) * self._slowdown)
+
+    def wait_queue(self) -> WaitQueue:
+        return trio.lowlevel.ParkingLot()
+
+    async def _run_task(self, function: TaskFunction, *arguments: Any) -> None:
+        has_succeeded = False
+        try:
+            await function(*arguments)
+            has_succeeded = True
+        finally:
+            if not has_succeeded:
+                self.has_ended = True
 
 
 class Stdout:
@@ -275,7 +310,7 @@ def _run(pattern: Pattern, settings: Settings, directory: Path) -> None:
 async def _serve(host: StdioHost, node: Node) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(host.stdout.write_forever)
-        nursery.start_soon(node.run)
+        host.scheduler.nursery = nursery
         async for line in read_lines(STDIN):
             if line:
                 node.receive(line)

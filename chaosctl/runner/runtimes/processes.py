@@ -122,6 +122,9 @@ class Processes:
     async def sleep_until(self, time_ns: int) -> None:
         await self._timers.sleep_until(time_ns)
 
+    def wait_queue(self) -> trio.lowlevel.ParkingLot:
+        return trio.lowlevel.ParkingLot()
+
     def start(self, launch: Launch) -> None:
         """Request a process. Raises RunError if the program is missing or the data folder cannot be created."""
         assert launch.node not in self._running, f"{launch.node} is started while its last incarnation is not gone"

@@ -15,6 +15,7 @@ from typing import Literal, Protocol
 import msgspec
 
 from chaosctl.node.host import Settings
+from chaosctl.node.scheduler import WaitQueue
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt
 
@@ -57,6 +58,9 @@ class Runtime(Protocol):
 
     async def sleep_until(self, time_ns: int) -> None:
         """Sleep until `now_ns` reaches `time_ns`."""
+
+    def wait_queue(self) -> WaitQueue:
+        """Return a queue in which the runner's own task can wait for a callback."""
 
     # Nodes.
 

@@ -4,25 +4,25 @@ The node's code reaches the world only through its *host*, which gives it time, 
 gets a new `SimulatedHost`. Only the `Machine` survives from one to the next.
 
 A killed process runs no cleanup code, but a cancelled task does. So a crash first marks the host as exited: after that,
-the node's `finally` blocks cannot send, store or sleep. A pause defers the node's input and timers until it resumes.
+the node's `finally` blocks cannot send or store. A pause defers the node's input and timers until it resumes.
 """
 
 from __future__ import annotations
 
 import traceback
 from collections import deque
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
+from contextvars import Context
+from functools import partial
 from random import Random
-from typing import Any, Protocol
+from typing import Protocol
 
 import msgspec
-import trio
-from outcome import Error, Value, acapture
-from trio.lowlevel import wait_task_rescheduled
 
-from chaosctl.node.host import MAX_LOST_SYNCS, Disk
+from chaosctl.node.host import MAX_LOST_SYNCS
+from chaosctl.node.stepper import Cancelled, Livelock, Stepper, Task, Timer
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, MAX_INBOX_LINES
-from chaosctl.runner.runtimes.virtual_clock import Scheduled, VirtualClock, Wakeup
+from chaosctl.runner.runtimes.virtual_clock import Scheduled, VirtualClock
 from chaosctl.support.error_messages import blame
 from chaosctl.support.errors import NODE_EXIT_PREFIX
 from chaosctl.support.units import to_ns
@@ -38,15 +38,8 @@ Writes = Mapping[str, bytes | None]
 class Program(Protocol):
     """The code that runs on a host, normally a `Node`."""
 
-    async def run(self) -> None:
-        """Run until cancelled."""
-
     def receive(self, line: bytes) -> None:
-        """Accept one line of input without blocking. Not called before `run` reaches its first `await`."""
-
-
-class HostExited(BaseException):
-    """Stops code that uses its host after a crash. `except Exception` in a pattern does not catch it."""
+        """Accept one line of input without blocking."""
 
 
 class Machine(msgspec.Struct):
@@ -69,15 +62,16 @@ class SimulatedHost:
         self,
         machine: Machine,
         clock: VirtualClock,
+        shuffle: Callable[[list[Task]], None],
         on_line: Callable[[bytes], None],
         on_exit: Callable[[int], None],
     ) -> None:
         self.clock = clock
-        self._disk = _TimedDisk(self, machine.disk)
-        self.disk: Disk = self._disk
+        self.scheduler = Stepper(self._schedule_timer, shuffle)
+        self.disk = _TimedDisk(self, machine.disk)
         self.has_exited = False
         self.is_paused = False
-        self.deferred_timers: list[Scheduled] = []  # Timers that expired during the current pause.
+        self._deferred_timers: list[Timer] = []  # Timers that expired during the current pause.
         self.queue_timer: Callable[[Callable[[], None]], None] | None = None
         """If the node has a processor: takes the action of an expired timer, and calls it when its turn has come."""
         self.inbox: deque[bytes] = deque()
@@ -85,26 +79,28 @@ class SimulatedHost:
         self._machine = machine
         self._on_line = on_line
         self._on_exit = on_exit
-        self._scope = trio.CancelScope()
+        self._output: list[bytes] = []
         self._program: Program | None = None
         self._is_read_scheduled = False
 
     # What the simulation does to the node.
 
-    async def run_program(self, create_program: Callable[[SimulatedHost], Program]) -> None:
-        """Create the program and run it. An exception goes to stderr, as in a process."""
-        match await acapture(self._run, create_program):
-            case Error(failure):
-                self._fail(failure)
-            case Value():
-                self.end(0)
+    def start(self, context: Context, create_program: Callable[[SimulatedHost], Program]) -> None:
+        """Create the program in a task of the node, so that an exception there ends only the node."""
+
+        async def create() -> None:
+            self._program = create_program(self)
+            self._read_soon()
+
+        self.scheduler.spawn(context, create)
+        self.clock.reactions.append(self._run)
 
     def end(self, status: int) -> None:
         """Exit immediately. Further calls do nothing."""
         if not self.has_exited:
             self.has_exited = True
-            self._disk.crash()
-            self._scope.cancel()
+            self.disk.crash()
+            self.scheduler.close()
             self._on_exit(status)
 
     def deliver(self, line: bytes) -> bool:
@@ -115,6 +111,7 @@ class SimulatedHost:
         must_queue = self.inbox or self._is_read_scheduled or self.is_paused or self.has_exited
         if self._program is not None and not must_queue:
             self._program.receive(line)
+            self.clock.reactions.append(self._run)
             return True
         if len(self.inbox) >= MAX_INBOX_LINES:
             return False
@@ -127,9 +124,9 @@ class SimulatedHost:
     def resume(self) -> None:
         """Fire the deferred timers in their original order, then deliver the inbox."""
         self.is_paused = False
-        for timer in self.deferred_timers:
-            self.clock.schedule(self.clock.now_ns, timer)
-        self.deferred_timers.clear()
+        for timer in self._deferred_timers:
+            self.clock.call_at(self.clock.now_ns, partial(self._expire, timer))
+        self._deferred_timers.clear()
         self._read_soon()
 
     # What the node's own code calls.
@@ -137,22 +134,9 @@ class SimulatedHost:
     def now_ns(self) -> int:
         return self.clock.now_ns
 
-    def sleep(self, seconds: float) -> Coroutine[Any, Any, None]:
-        return self.sleep_until(self.clock.now_ns + to_ns(seconds))
-
-    async def sleep_until(self, time_ns: int) -> None:
-        """Sleep until `time_ns`, or until the end of a pause that includes it."""
-        self.raise_if_exited()
-        wakeup = _PausableWakeup(self, has_waited=time_ns > self.clock.now_ns)
-        self.clock.schedule(time_ns, wakeup)
-        await wait_task_rescheduled(wakeup.abort)
-
-    def timeout(self, seconds: float) -> _PausableTimeout:
-        return _PausableTimeout(self, self.clock.now_ns + to_ns(seconds))
-
     def transmit(self, line: bytes) -> None:
         if not self.has_exited:
-            self._on_line(line)
+            self._output.append(line)
 
     def is_drained(self) -> bool:
         """Always true, because simulated output is not buffered."""
@@ -161,7 +145,7 @@ class SimulatedHost:
     async def crash(self, why: str) -> None:
         self._machine.stderr.append(f"{NODE_EXIT_PREFIX}{why}\n")
         self.end(KILLED_STATUS)
-        await trio.sleep_forever()
+        await self.scheduler.wait_queue().park()
 
     def recall_points(self) -> Mapping[str, int]:
         return dict(self._machine.points)
@@ -172,29 +156,42 @@ class SimulatedHost:
 
     def raise_if_exited(self) -> None:
         if self.has_exited:
-            raise HostExited
+            raise Cancelled
 
-    async def _run(self, create_program: Callable[[SimulatedHost], Program]) -> None:
-        with self._scope:
-            self._program = create_program(self)
-            self._read_soon()
-            await self._program.run()
-
-    def _fail(self, failure: BaseException) -> None:
-        """Handle what the program raised, which may be a group with three kinds of exceptions.
-
-        An ordinary Exception is a bug in the node, which exits as a process would. HostExited only says that the node
-        has crashed before, so we drop it. The rest, such as KeyboardInterrupt, concerns the whole simulation.
-        """
-        bugs, rest = BaseExceptionGroup("the node failed", [failure]).split(Exception)
-        if bugs is not None:
-            self._machine.stderr.append("".join(traceback.format_exception(failure)) + f"{blame(failure)}\n")
+    def _run(self) -> None:
+        """Run the node's tasks until all wait, and pass on their output. An exception ends the node, like a process."""
+        try:
+            self.scheduler.run()
+        except Livelock as livelock:
+            self.clock.end_by_limit(f"{self._machine.name}: {livelock}")
+        except Exception as bug:
+            self._machine.stderr.append("".join(traceback.format_exception(bug)) + f"{blame(bug)}\n")
             self.end(FAILED_STATUS)
-        if rest is not None:
-            host_exited, rest = rest.split(HostExited)
-            assert host_exited is None or self.has_exited, "only a dead node's calls are refused"
-        if rest is not None:
-            raise rest
+        if self._output:
+            lines, self._output = self._output, []
+            for line in lines:
+                self._on_line(line)
+
+    def _schedule_timer(self, timer: Timer) -> None:
+        self.clock.call_at(self.clock.now_ns + to_ns(timer.seconds), partial(self._expire, timer))
+
+    def _expire(self, timer: Timer) -> None:
+        """Fire a timer that is due, or defer it while the node is paused or busy.
+
+        A task that has not waited, as for a sync that takes no time, keeps its turn on the node's processor.
+        """
+        if timer not in self.scheduler.timers:
+            return
+        if self.is_paused:
+            self._deferred_timers.append(timer)
+        elif self.queue_timer and timer.seconds > 0:
+            self.queue_timer(partial(self._fire, timer))
+        else:
+            self._fire(timer)
+
+    def _fire(self, timer: Timer) -> None:
+        timer.fire()
+        self._run()
 
     def _read_soon(self) -> None:
         """Schedule `_read`. Events run only while all tasks are blocked, so the program has started by then."""
@@ -207,6 +204,7 @@ class SimulatedHost:
         self._is_read_scheduled = False
         if self.inbox and not self.is_paused and not self.has_exited and self._program is not None:
             self._program.receive(self.inbox.popleft())
+            self.clock.reactions.append(self._run)
             self._read_soon()
 
 
@@ -264,60 +262,6 @@ class MemoryDisk:
                 self._durable[key] = value
 
 
-class _PausableTimeout(Scheduled):
-    """A cancel scope whose expiry is deferred while the node is paused."""
-
-    __slots__ = ("_host", "_scope", "_time_ns")
-
-    def __init__(self, host: SimulatedHost, time_ns: int) -> None:
-        super().__init__()
-        self._host = host
-        self._time_ns = time_ns
-        self._scope = trio.CancelScope()
-
-    def __enter__(self) -> trio.CancelScope:
-        self._host.clock.schedule(self._time_ns, self)
-        return self._scope.__enter__()
-
-    def __exit__(self, *failure: Any) -> bool:
-        self.is_cancelled = True
-        return bool(self._scope.__exit__(*failure))
-
-    def run(self) -> None:
-        if self._host.is_paused:
-            self._host.deferred_timers.append(self)
-        elif self._host.queue_timer:
-            self._host.queue_timer(self._scope.cancel)
-        else:
-            self._scope.cancel()
-
-
-class _PausableWakeup(Wakeup):
-    """A wakeup that is deferred while the node is paused or busy.
-
-    A task that has not waited, as for a sync that takes no time, keeps its turn on the node's processor.
-    """
-
-    __slots__ = ("_has_waited", "_host")
-
-    def __init__(self, host: SimulatedHost, *, has_waited: bool) -> None:
-        super().__init__()
-        self._host = host
-        self._has_waited = has_waited
-
-    def run(self) -> None:
-        if self._host.is_paused:
-            self._host.deferred_timers.append(self)
-        elif self._host.queue_timer and self._has_waited:
-            self._host.queue_timer(self._wake)
-        else:
-            super().run()
-
-    def _wake(self) -> None:
-        if not self.is_cancelled:
-            super().run()
-
-
 class _TimedDisk:
     """Implements `node.host.Disk`: adds the duration of commits to a MemoryDisk."""
 
@@ -335,7 +279,7 @@ class _TimedDisk:
         self._disk.begin_sync(writes)
         done_ns = self._host.clock.now_ns + to_ns(seconds)
         self._commit_timer = self._host.clock.call_at(done_ns, self._disk.finish_sync)
-        await self._host.sleep_until(done_ns)
+        await self._host.scheduler.sleep(seconds)
 
     def crash(self) -> None:
         if self._commit_timer is not None:

@@ -1,4 +1,4 @@
-"""The deterministic runtime: all nodes are tasks of one `trio.run`, with a virtual clock and disks in memory.
+"""The deterministic runtime: each node and the runner have a `Stepper`, with a virtual clock and disks in memory.
 
 A run is a pure function of the experiment, the seed and the code. Time passes only from one *event* to the next: an
 event is a callback on the clock, such as the arrival of a message. Each incarnation of a node runs on a new
@@ -8,26 +8,23 @@ The nodes' output passes through a queue, so `on_line` is never called from insi
 Real processes behave in the same way, so the runner needs no special case.
 """
 
-from collections import deque
 from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
 from contextvars import copy_context
 from functools import partial
 from typing import TypeVar
 
-import trio
-from outcome import Error, capture
-
 from chaosctl.node.seeds import LazyRandom, random_stream
+from chaosctl.node.stepper import ParkingLot, Stepper
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
-from chaosctl.runner.runtimes.fixed_order import run_in_fixed_order
 from chaosctl.runner.runtimes.guard import GUARD, current_node
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, OutputProblem
 from chaosctl.runner.runtimes.simulated_node import Machine, MemoryDisk, Program, SimulatedHost
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, excerpt_of
 from chaosctl.runner.runtimes.virtual_clock import VirtualClock
-from chaosctl.runner.runtimes.watchdog import stop_busy_loops
+from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
 from chaosctl.support.errors import RunError
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, to_ns
 
 T = TypeVar("T")
 
@@ -46,37 +43,23 @@ def run_simulated(
 
     `create_program` is called whenever `main` starts a node. `events_per_s` limits the average number of events per
     simulated second, by default to one per nanosecond. `is_interrupted` returns True once the user has interrupted the
-    run; see `stop_busy_loops`.
+    run, which cancels `main` and raises Interrupted.
 
     After a deadlock, a busy loop or a flood of events, this cancels `main` and raises LimitReached.
     """
-    clock = VirtualClock(LazyRandom(seed, "instants"), events_per_s)
-    results: list[T] = []  # Stays empty if the clock cancels `main`.
+    clock = VirtualClock(events_per_s, is_interrupted)
+    simulation = Simulation(seed, clock, create_program or _no_program)
+    results: list[T] = []
 
     async def run_main() -> None:
-        try:
-            with clock.scope:
-                async with trio.open_nursery() as nursery:
-                    simulation = Simulation(seed, clock, nursery, create_program or _no_program)
-                    try:
-                        results.append(await main(simulation))
-                    finally:
-                        simulation.end()
-        finally:
-            clock.is_over = True
+        results.append(await main(simulation))
 
-    scheduler_seed = random_stream(seed, "scheduler").getrandbits(64)
-    with GUARD, stop_busy_loops(clock, is_interrupted):
-        outcome = capture(run_in_fixed_order, run_main, clock, scheduler_seed)
-
-    # When the clock ends a run, it cancels all tasks, and they may raise errors of their own. Those are only
-    # consequences, so we prefer the clock's failure to them. Ctrl-C takes precedence over both.
-    if isinstance(outcome, Error) and isinstance(outcome.error, KeyboardInterrupt):
-        raise outcome.error
-    if clock.failure is not None:
-        raise clock.failure
-    if isinstance(outcome, Error):
-        raise _unwrap_groups(outcome.error)
+    runner = Stepper(lambda timer: clock.call_at(clock.now_ns + to_ns(timer.seconds), timer.fire))
+    runner.spawn(copy_context(), run_main)
+    with GUARD, stop_busy_loops(clock, is_interrupted), suppress(BusyLoop), closing(simulation), closing(runner):
+        clock.run(runner)
+    if clock.limit is not None:
+        raise clock.limit
     return results[0]
 
 
@@ -85,24 +68,32 @@ class Simulation:
 
     slowdown = 1.0
 
-    def __init__(self, seed: int, clock: VirtualClock, nursery: trio.Nursery, create_program: ProgramFactory) -> None:
+    def __init__(self, seed: int, clock: VirtualClock, create_program: ProgramFactory) -> None:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
         self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore  # Simulated lines are always whole.
         self.queue_timer: Callable[[str, Callable[[], None]], None] | None = None
         """Set if nodes have processors. Takes a node and the action of its expired timer, which must wait its turn."""
         self.call_at = clock.call_at
-        self.sleep_until = clock.sleep_until
         self._seed = seed
         self._clock = clock
-        self._nursery = nursery
+        # On real processes, tasks that are ready together run in any order. Here the seed chooses one.
+        self._shuffle = random_stream(seed, "scheduler").shuffle
         self._create_program = create_program
         self._machines: dict[str, Machine] = {}
         self._hosts: dict[str, SimulatedHost] = {}
-        self._lines: deque[tuple[str, bytes]] = deque()
 
     def now_ns(self) -> int:
         return self._clock.now_ns
+
+    async def sleep_until(self, time_ns: int) -> None:
+        """Sleep until `time_ns`. If that has passed, still wait for the events that are already due."""
+        sleeper = ParkingLot()
+        self.call_at(time_ns, sleeper.unpark)
+        await sleeper.park()
+
+    def wait_queue(self) -> ParkingLot:
+        return ParkingLot()
 
     def start(self, launch: Launch) -> None:
         """Start a node of a built-in pattern. Raises RunError for a command, which needs real processes."""
@@ -114,7 +105,8 @@ class Simulation:
         host = SimulatedHost(
             machine,
             self._clock,
-            partial(self._queue_line, launch.node),
+            self._shuffle,
+            partial(self.on_line, launch.node),
             partial(self._queue_exit, launch.node, launch.incarnation),
         )
         if self.queue_timer:
@@ -124,8 +116,7 @@ class Simulation:
         # The node's tasks inherit this context, from which the guard knows whose code is running.
         context = copy_context()
         context.run(current_node.set, launch.node)
-        create_program = partial(self._create_program, launch)
-        context.run(partial(self._nursery.start_soon, host.run_program, create_program))
+        host.start(context, partial(self._create_program, launch))
 
     def kill(self, node: str) -> None:
         self._hosts[node].end(KILLED_STATUS)
@@ -160,27 +151,15 @@ class Simulation:
         """Return all that the node wrote to stderr, over all its incarnations."""
         return "".join(self._machine(node).stderr)
 
-    def end(self) -> None:
-        """Kill all nodes without calling `on_exit`, and discard pending events."""
-        self.on_exit = _ignore
+    def close(self) -> None:
+        """Kill all nodes. The clock has stopped, so `on_exit` is not called."""
         for node in self._hosts:
             self.kill(node)
-        self._clock.clear()
 
     def _machine(self, node: str) -> Machine:
         if node not in self._machines:
             self._machines[node] = Machine(node, MemoryDisk(LazyRandom(self._seed, f"disk/{node}")))
         return self._machines[node]
-
-    def _queue_line(self, node: str, line: bytes) -> None:
-        self._lines.append((node, line))
-        if len(self._lines) == 1:  # Otherwise a call is already scheduled, and will report this line too.
-            self._clock.call_at(self._clock.now_ns, self._report_lines)
-
-    def _report_lines(self) -> None:
-        lines, self._lines = self._lines, deque()
-        for node, line in lines:
-            self.on_line(node, line)
 
     def _queue_exit(self, node: str, incarnation: int, status: int) -> None:
         """Schedule `on_exit` behind the lines that are already queued."""
@@ -193,10 +172,3 @@ def _no_program(launch: Launch, _host: SimulatedHost) -> Program:
 
 def _ignore(*_args: object) -> None:
     """Default for callbacks that are not set."""
-
-
-def _unwrap_groups(error: BaseException) -> BaseException:
-    """Unwrap exception groups that contain a single exception."""
-    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
-        error = error.exceptions[0]
-    return error

@@ -1,44 +1,31 @@
-"""The clock and event queue of a discrete-event simulation on trio.
+"""The clock and event queue of a discrete-event simulation.
 
-When all tasks are blocked, trio asks its clock how long to sleep. This clock then jumps to the earliest event and runs
-it. Tasks that the event wakes run before the next event. If an event and a trio deadline fall on the same nanosecond,
-the seed decides which comes first.
+The clock jumps to the earliest event and runs it. Tasks that the event wakes run before the next event.
 
 The clock also ends a run that would never finish:
 
 - A deadlock: every task waits, and no event is left.
-- A busy loop: the simulation takes step after step, but time stands still. A *step* is an event or a pass of trio's
-  scheduler.
+- A busy loop: the simulation takes step after step, but time stands still. A *step* is one event.
 - A backlog: too many events are pending at once.
 - A flood: time passes, but with too many events per second.
 
-These limits are counts and not durations, so a run ends at the same event on every machine. An exception inside a clock
-method would become a TrioInternalError, so the clock stores the failure and cancels the main task instead.
+These limits are counts and not durations, so a run ends at the same event on every machine.
 """
 
 from __future__ import annotations
 
-import math
+from collections import deque
 from collections.abc import Callable
 from heapq import heappop, heappush
-from random import Random
-from typing import Any
 
-import trio
-from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
+import msgspec
 
-from chaosctl.runner.runtimes.fixed_order import run_queue
+from chaosctl.node.stepper import Stepper
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 
-NEVER_NS = 1 << 62
-"""A time that no run reaches."""
-
 MAX_STEPS_PER_INSTANT = 1_000_000
-"""Events and scheduler passes allowed while time stands still. More indicate a busy loop."""
-
-MAX_CLEANUP_STEPS = 10_000
-"""Steps that cancelled tasks get to finish at the end of a run."""
+"""Events allowed while time stands still. More indicate a busy loop."""
 
 RANK_STRIDE = 1 << 42
 """Simultaneous events sort by `rank * RANK_STRIDE + number`, where `number` counts the events scheduled so far.
@@ -58,128 +45,80 @@ class LimitReached(RunError):
     """The simulation was ended because of a deadlock, a busy loop or a flood of events."""
 
 
-class VirtualClock(trio.abc.Clock):
-    """A trio clock that runs events ordered by time, then by rank, then by when they were scheduled.
+class Interrupted(Exception):
+    """The simulation was ended because the user asked for it."""
 
-    The main task must run inside `scope` and set `is_over` when it finishes. After the run, `failure` holds the
-    exception to raise, if any. `events_per_s` limits the average number of events per simulated second.
+
+class VirtualClock:
+    """Runs events ordered by time, then by rank, then by when they were scheduled.
+
+    `events_per_s` limits the average number of events per simulated second.
     """
 
-    def __init__(self, random: Callable[[], Random], events_per_s: int = NS_PER_S) -> None:
+    def __init__(self, events_per_s: int, is_interrupted: Callable[[], bool]) -> None:
         assert 0 < events_per_s <= NS_PER_S, "there is at most one event per nanosecond"
         self.now_ns = 0
         self.steps = 0
-        """Events and scheduler passes since time last advanced."""
-        self.failure: BaseException | None = None
-        self.scope = trio.CancelScope()
-        self.is_over = False
-        self._max_steps = MAX_STEPS_PER_INSTANT
-        self._random = random
+        """Events since time last advanced."""
+        self.limit: LimitReached | None = None
+        """The first limit that the run has reached."""
+        self.reactions: deque[Callable[[], None]] = deque()
+        """What must run between the current event and the next: the steppers whose tasks it has woken."""
+        self._is_interrupted = is_interrupted
         self._heap: list[tuple[int, int, Scheduled]] = []  # Time, order and event. Plain tuples compare fastest.
         self._event_count = 0
         self._ns_per_event = NS_PER_S // events_per_s
 
-    # What the simulation calls.
-
     def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Scheduled:
-        """Schedule a function, and return an event that can be cancelled. At equal times, a lower rank runs first."""
-        event = Action(action)
-        self.schedule(time_ns, event, rank)
-        return event
+        """Schedule a function, and return an event that can be cancelled.
 
-    def schedule(self, time_ns: int, event: Scheduled, rank: int = 0) -> None:
-        """Schedule an event. A time in the past means now."""
+        A time in the past means now. At equal times, a lower rank runs first.
+        """
+        event = Scheduled(action)
         self._event_count += 1
         order = rank * RANK_STRIDE + self._event_count
         heappush(self._heap, (time_ns if time_ns > self.now_ns else self.now_ns, order, event))  # `max` is slower.
         if len(self._heap) > MAX_PENDING_EVENTS:
             self._end_for_backlog()
+        return event
 
-    async def sleep_until(self, time_ns: int) -> None:
-        """Sleep until `time_ns`. If that has passed, still wait for the events that are already due."""
-        wakeup = Wakeup()
-        self.schedule(time_ns, wakeup)
-        await wait_task_rescheduled(wakeup.abort)
-
-    def clear(self) -> None:
-        """Discard all pending events at the end of the run."""
-        self._heap.clear()
-        self.steps = 0
-        self._max_steps = MAX_CLEANUP_STEPS
-
-    def end(self, failure: BaseException) -> None:
-        """Cancel the main task. Only the first failure is kept."""
-        if self.failure is None:
-            self.failure = failure
-        self.scope.cancel()
+    def run(self, main: Stepper) -> None:
+        """Run events until the tasks of `main` have ended. Raises LimitReached or Interrupted if that comes first."""
+        heap, reactions = self._heap, self.reactions
+        while self.limit is None:
+            if reactions:
+                reactions.popleft()()
+            elif main.ready:
+                main.run()
+                if not main.tasks:
+                    return
+            elif heap:
+                time_ns, _order, event = heappop(heap)
+                if event.action is not None:
+                    self._step_to(time_ns)
+                    event.action()
+            else:
+                self.end_by_limit(f"deadlock at {self._time_text()}: every task waits, but no event is left")
+        raise self.limit
 
     def end_by_limit(self, reason: str) -> None:
-        """End the run with LimitReached."""
-        self.end(LimitReached(f"chaosctl ended the simulation: {reason}"))
+        """End the run after the current event. Raising here would let the code of a node catch the error."""
+        self.limit = self.limit or LimitReached(f"chaosctl ended the simulation: {reason}")
 
-    # What trio calls.
-
-    def start_clock(self) -> None:
-        self._runnable = run_queue()
-
-    def current_time(self) -> float:
-        """Return the time in seconds. trio calls this once per scheduler pass, so it also counts steps."""
-        self.steps += 1
-        if self.steps > self._max_steps:
-            assert self.steps <= self._max_steps + MAX_CLEANUP_STEPS, "a busy task ignores cancellation"
-            self.end_by_limit(
-                f"{self._max_steps:,} steps at {self._time_text()}, but time does not pass: a task never waits"
-            )
-        return self.now_ns / NS_PER_S
-
-    def deadline_to_sleep_time(self, deadline: float) -> float:
-        """Advance the simulation, and return 0 so that trio never sleeps in real time."""
-        try:
-            reached_ns = self._run_events(deadline)
-        except BaseException as failure:  # Not swallowed: run_simulated raises it outside of trio.
-            self.end(failure)
-            return 0
-        if reached_ns == NEVER_NS and not self.is_over:  # At shutdown, trio waits for its own wakeup socket.
-            assert not self.scope.cancel_called, "a task shields itself from the end of the run, and waits forever"
-            self.end_by_limit(f"deadlock at {self._time_text()}: every task waits, but no event is left")
-        return 0
-
-    def _run_events(self, deadline: float) -> int:
-        """Run events until a task is runnable or trio's next deadline is reached.
-
-        Returns the time reached, or NEVER_NS if there is neither an event nor a deadline.
-        """
-        heap = self._heap
-        deadline_ns = _deadline_ns(deadline)
-        while not self._runnable and self.steps <= self._max_steps:  # `current_time` reports too many steps.
+    def _step_to(self, time_ns: int) -> None:
+        if time_ns == self.now_ns:
             self.steps += 1
-            if not heap:
-                return self._advance_to(deadline_ns)
-            time_ns, _order, event = heap[0]
-            if time_ns > deadline_ns or (time_ns == deadline_ns and self._deadline_wins_tie()):
-                return self._advance_to(deadline_ns)
-
-            heappop(heap)
-            if event.is_cancelled:
-                continue
-            if time_ns != self.now_ns:
-                self.now_ns = time_ns
-                self.steps = 0
-                allowed_events = MAX_BURST_EVENTS + time_ns // self._ns_per_event
-                if self._event_count > allowed_events and not self.is_over:
-                    self._end_for_flood()
-            event.run()
-        return self.now_ns
-
-    def _deadline_wins_tie(self) -> bool:
-        return bool(self._random().getrandbits(1))
-
-    def _advance_to(self, deadline_ns: int) -> int:
-        """Jump to trio's next deadline, if it has one in the future. Return the deadline in any case."""
-        if self.now_ns < deadline_ns < NEVER_NS:
-            self.now_ns = deadline_ns
-            self.steps = 0
-        return deadline_ns
+            if self.steps >= MAX_STEPS_PER_INSTANT:
+                self.end_by_limit(
+                    f"{self.steps:,} steps at {self._time_text()}, but time does not pass: a task never waits"
+                )
+            return
+        if self._is_interrupted():
+            raise Interrupted
+        self.now_ns = time_ns
+        self.steps = 0
+        if self._event_count > MAX_BURST_EVENTS + time_ns // self._ns_per_event:
+            self._end_for_flood()
 
     def _end_for_backlog(self) -> None:
         self.end_by_limit(
@@ -197,53 +136,10 @@ class VirtualClock(trio.abc.Clock):
         return f"{self.now_ns / NS_PER_S:.6f} s"
 
 
-class Scheduled:
-    """An event in the clock's queue. Subclasses implement `run`."""
+class Scheduled(msgspec.Struct, eq=False):  # Faster to create than a plain class.
+    """An event in the clock's queue."""
 
-    __slots__ = ("is_cancelled",)
-
-    def __init__(self) -> None:
-        self.is_cancelled = False
-
-    def run(self) -> object:
-        raise NotImplementedError
+    action: Callable[[], object] | None
 
     def cancel(self) -> None:
-        self.is_cancelled = True
-
-    def abort(self, _raise_cancel: Any) -> Abort:
-        """Cancel the event together with its waiting task. Pass this to `wait_task_rescheduled`."""
-        self.is_cancelled = True
-        return Abort.SUCCEEDED
-
-
-class Action(Scheduled):
-    """An event that calls a function."""
-
-    __slots__ = ("run",)
-
-    def __init__(self, function: Callable[[], object]) -> None:
-        self.is_cancelled = False
-        self.run = function  # type: ignore[method-assign]  # One call less per event than a method that calls it.
-
-
-class Wakeup(Scheduled):
-    """An event that wakes the task that created it."""
-
-    __slots__ = ("_task",)
-
-    def __init__(self) -> None:
-        self.is_cancelled = False
-        self._task = current_task()
-
-    def run(self) -> None:
-        reschedule(self._task)
-
-
-def _deadline_ns(deadline: float) -> int:
-    """Return the first nanosecond at which trio considers a deadline expired."""
-    if deadline == math.inf:
-        return NEVER_NS
-    time_ns = round(deadline * NS_PER_S)
-    # trio compares floats. If rounding left us just before the deadline, it would not expire, and time would be stuck.
-    return time_ns if time_ns / NS_PER_S >= deadline else time_ns + 1
+        self.action = None

@@ -1,6 +1,6 @@
 """Ends a simulation in which a node computes for ever without awaiting.
 
-trio cannot interrupt such a task, and the virtual clock never gets a turn to notice it. So a timer signal fires after
+Such a task never returns to the stepper, so the virtual clock gets no turn to notice it. So a timer signal fires after
 every second of CPU time, and its handler checks whether the simulation has taken a step since the last signal.
 """
 

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 import pytest
 import trio
 import trio._core._run as trio_run
+from chaosctl.runner.runtimes.fixed_order import OrderNotFixed
 
 from chaosctl.runner.runtimes import fixed_order
-from chaosctl.runner.runtimes.fixed_order import OrderNotFixed
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
 from tests.runner.runtimes.simulated import ANY_SEED
 
