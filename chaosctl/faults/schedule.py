@@ -21,7 +21,7 @@ from itertools import count
 from typing import Any, cast
 
 from chaosctl.analysis.history.records import EventRow, FaultPhase, FaultRow
-from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.model import FaultTable, When
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.effect import Effect
@@ -50,6 +50,7 @@ class Schedule:
     ) -> None:
         self._faults = cast("Sequence[Fault]", faults)  # The loader has built them from `FAULTS`.
         self.wanted_types = {name for fault in self._faults for name in fault.awaited_messages()}
+        self._wanted_events: set[str | None] = set()  # Those that a trigger has waited for.
         self._control = control
         self._write_row = record
         self._load_ns = load_ns
@@ -88,9 +89,8 @@ class Schedule:
 
     def saw_event(self, event: EventRow) -> None:
         """Report a node's event. `control.leaders` must already reflect it."""
-        if not (self._armed or self._active or self._without_target):
-            return
-        self._notify_triggers(lambda trigger: trigger.saw_event(event), event.node)
+        if event.event in self._wanted_events:
+            self._notify_triggers(lambda trigger: trigger.saw_event(event), event.node)
         for occurrence in self._without_target.copy():
             self._apply_or_wait(occurrence)
 
@@ -181,7 +181,7 @@ class Schedule:
 
     def _arm(self, planned: PlannedFault) -> None:
         assert planned.fault.when is not None, "only a fault with a trigger is armed"
-        trigger = Trigger(planned.fault.when, self._control)
+        trigger = self._create_trigger(planned.fault.when)
         if point := trigger.point:
             acting_nodes = self_acting_nodes(planned.fault, point, self._control)
             if acting_nodes:
@@ -189,6 +189,10 @@ class Schedule:
                 return
             point.arm_to_report(self._control)
         self._armed[planned] = trigger
+
+    def _create_trigger(self, when: When) -> Trigger:
+        self._wanted_events.add(when.event)
+        return Trigger(when, self._control)
 
     def _notify_triggers(
         self, fires: Callable[[Trigger], bool], fired_by: str, message: LabelledMessage | None = None
@@ -293,7 +297,7 @@ class Schedule:
         """End an occurrence at its `until` trigger or when its time is up, whichever comes first."""
         until = occurrence.planned.fault.ends_at()
         if until is not None:
-            occurrence.until = Trigger(until, self._control)
+            occurrence.until = self._create_trigger(until)
             if occurrence.until.point is not None:
                 occurrence.until.point.arm_to_report(self._control)
         now_ns = self._control.now_ns()

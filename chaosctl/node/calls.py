@@ -56,9 +56,11 @@ class RoleCalls:
     async def send(self, dest: str, body: Message) -> None:
         node = self._node
         point = Point.of_message(self._role, "send", type(body))
-        await node.points.reach(point.pre)
+        if node.points.count(point.pre):
+            await node.points.act(point.pre)
         node.transmit(node.encoder.encode_request(dest, body, node.encoder.next_id()))
-        await node.points.reach(point.post)
+        if node.points.count(point.post):
+            await node.points.act(point.post)
 
     async def reply(self, request: Message, body: Message) -> None:
         node = self._node
@@ -70,9 +72,11 @@ class RoleCalls:
             # A crash now would undo what this reply confirms. The event reveals that even in a run without a crash.
             self.emit(AnsweredEarly(answer=tag_of(type(body))))
 
-        await node.points.reach(point.pre)
+        if node.points.count(point.pre):
+            await node.points.act(point.pre)
         node.transmit(node.encoder.encode_reply(request.src, body, request.msg_id))
-        await node.points.reach(point.post)
+        if node.points.count(point.post):
+            await node.points.act(point.post)
 
     async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT:
         point = Point.of_message(self._role, "rpc", type(body))

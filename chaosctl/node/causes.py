@@ -15,16 +15,18 @@ from contextvars import ContextVar
 CAUSE_KEY = b',"cause":'
 
 _served_id: ContextVar[int] = ContextVar("served", default=0)
-_envelope_end: ContextVar[bytes] = ContextVar("cause", default=b"}")
+_envelope_end: ContextVar[bytes] = ContextVar("cause", default=b"")  # Empty until something wakes the task.
 
-envelope_end = _envelope_end.get
-"""Returns the bytes that follow the body in a line of the current task."""
+serve = _served_id.set
+"""Notes that the current task, which must be new, handles the message with this ID."""
 
 
-def serve(message_id: int) -> None:
-    """Note that the current task handles this message."""
-    _served_id.set(message_id)
-    follow(message_id)
+def envelope_end() -> bytes:
+    """Return the bytes that follow the body in a line of the current task."""
+    if end := _envelope_end.get():
+        return end
+    message_id = _served_id.get()
+    return b',"cause":%d}' % message_id if message_id else b"}"
 
 
 def follow(message_id: int) -> None:

@@ -80,7 +80,7 @@ class Node:
     async def _start(self, init: Init) -> None:
         """Create and start the roles that this node hosts, then answer `init`."""
         node = self._create_incarnation(init)
-        self.passes = node.points.passes
+        node.points.passes = self.passes
         classes = {name: self._role_classes[name] for name, nodes in node.placement.items() if node.node_id in nodes}
         calls = {name: RoleCalls(node, name, is_replicated=classes[name].is_replicated) for name in classes}
         roles = {name: role_class(calls[name]) for name, role_class in classes.items()}

@@ -92,18 +92,23 @@ class PointTracker:
 
     async def reach(self, name: str) -> None:
         """Count a pass. Yields to other tasks only if a stall or a crash is due."""
-        count = self.passes.get(name, 0) + 1
-        self.passes[name] = count
-        if not self._wildcards and name not in self._armed_by_name:
-            return  # Nobody watches this point.
+        if self.count(name):
+            await self.act(name)
 
-        nth = self._passes_before_restart.get(name, 0) + count
+    def count(self, name: str) -> bool:
+        """Count a pass, and return whether the caller must `act`. Unlike `reach`, this costs no coroutine."""
+        self.passes[name] = self.passes.get(name, 0) + 1
+        return name in self._armed_by_name or self._wildcards != []
+
+    async def act(self, name: str) -> None:
+        """Do what is due at the pass that was just counted."""
+        nth = self._passes_before_restart.get(name, 0) + self.passes[name]
         # Save the count before acting. If a crash lost it, this pass would be the nth again after every restart.
         self._host.record_point(name, nth)
         self._watched_passes += 1
 
         for armed in self._due_points(name, nth):
-            await self._act(armed, name, nth)
+            await self._carry_out(armed, name, nth)
 
     def _due_points(self, name: str, nth: int) -> list[ArmedPoint]:
         """Return the armed points that act at this pass: first those with its name, and then the wildcards."""
@@ -111,7 +116,7 @@ class PointTracker:
         wildcards = [armed for due_at, armed in self._wildcards if due_at in (self._watched_passes, EVERY_PASS)]
         return named + wildcards
 
-    async def _act(self, armed: ArmedPoint, name: str, nth: int) -> None:
+    async def _carry_out(self, armed: ArmedPoint, name: str, nth: int) -> None:
         """Report the pass to the runner, and then crash or stall if the armed point says so."""
         report = {"type": "point_reached", "point": name, "nth": nth, "action": armed.action}
         if armed.name == EVERY_POINT and armed.nth != EVERY_PASS:

@@ -88,13 +88,13 @@ class Role(Generic[OptionsT_co]):
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
         """Handle an administrator's command, which an `operator` fault sends. The default ignores it."""
 
-    async def send(self, dest: str, body: Message) -> None:
+    def send(self, dest: str, body: Message) -> Coroutine[Any, Any, None]:
         """Send a message, which may be lost, delayed or duplicated. Blocks only during a `stall` fault."""
-        await self._calls.send(dest, body)
+        return self._calls.send(dest, body)
 
-    async def reply(self, request: Message, body: Message) -> None:
+    def reply(self, request: Message, body: Message) -> Coroutine[Any, Any, None]:
         """Send `body` to the sender of `request`, with `in_reply_to` set."""
-        await self._calls.reply(request, body)
+        return self._calls.reply(request, body)
 
     async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT:
         """Send a request and return its reply, of type `answer`.
@@ -103,9 +103,9 @@ class Role(Generic[OptionsT_co]):
         """
         return await self._calls.rpc(dest, body, timeout, answer)
 
-    async def sleep(self, seconds: float) -> None:
+    def sleep(self, seconds: float) -> Coroutine[Any, Any, None]:
         """Wait, by this node's own clock."""
-        await self._calls.sleep(seconds)
+        return self._calls.sleep(seconds)
 
     def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]:
         """Return a context manager that leaves its block, where it waits, after `seconds` on this node's clock.

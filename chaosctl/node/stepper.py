@@ -21,6 +21,8 @@ from contextlib import suppress
 from contextvars import Context
 from typing import Any, Self
 
+import msgspec
+
 from chaosctl.node.scheduler import TaskFunction
 
 MAX_ROUNDS = 100_000
@@ -146,18 +148,18 @@ class Stepper:
             task.cancel_wait()
 
 
-class Task:
+class Task(msgspec.Struct, eq=False):  # Faster to create than a plain class, and each message gets one.
     """A coroutine with its context variables."""
 
-    __slots__ = ("awaited", "context", "coroutine", "expired", "is_cancelled", "stepper")
-
-    def __init__(self, stepper: Stepper, coroutine: Coroutine[Any, Any, None], context: Context) -> None:
-        self.stepper = stepper
-        self.coroutine = coroutine
-        self.context = context
-        self.awaited: ParkingLot | Timer | None = None  # None while the task is ready or running.
-        self.expired: tuple[Timeout, ...] = ()  # The timeouts that have fired, and whose blocks it has not left yet.
-        self.is_cancelled = False  # Whether its next step begins with `Cancelled`.
+    stepper: Stepper
+    coroutine: Coroutine[Any, Any, None]
+    context: Context
+    awaited: ParkingLot | Timer | None = None
+    """None while the task is ready or running."""
+    expired: tuple[Timeout, ...] = ()
+    """The timeouts that have fired, and whose blocks the task has not left yet."""
+    is_cancelled: bool = False
+    """Whether its next step begins with `Cancelled`."""
 
     def wake(self) -> None:
         self.awaited = None
@@ -199,14 +201,11 @@ class ParkingLot:
         self.tasks.clear()
 
 
-class Timer:
+class Timer(msgspec.Struct, eq=False):
     """Ends the sleep of a task."""
 
-    __slots__ = ("seconds", "task")
-
-    def __init__(self, task: Task, seconds: float) -> None:
-        self.task = task
-        self.seconds = seconds
+    task: Task
+    seconds: float
 
     def fire(self) -> None:
         """Let the time be over, for the next `run`. Does nothing if the timer has fired or stopped before."""
@@ -221,10 +220,9 @@ class Timer:
 class Timeout(Timer):
     """A timer around a `with` block. Once it has fired, every wait in the block raises `Cancelled`."""
 
-    __slots__ = ("cancelled_caught",)
+    cancelled_caught: bool = False
 
     def __enter__(self) -> Self:
-        self.cancelled_caught = False
         self.task.stepper.start_timer(self)
         return self
 

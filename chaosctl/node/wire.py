@@ -79,10 +79,8 @@ class MessageEncoder:
 
         # Clients are not in the cache.
         envelope_start = self._envelope_start_by_dest.get(dest) or self._envelope_start(dest)
-        encoded_body = encode(body)
-        type_end = _end_of_type_field(type(body))
-        type_field = encoded_body[:type_end]  # {"type":"prepare"
-        other_fields = encoded_body[type_end:]  # ,"ballot":3}
+        type_field = _type_field(type(body))  # {"type":"prepare"
+        other_fields = encode(body).removeprefix(type_field)  # ,"ballot":3}
         return b"".join((envelope_start, type_field, id_field, other_fields, self._envelope_end()))
 
     def _envelope_start(self, dest: str) -> bytes:
@@ -100,9 +98,9 @@ def _copy_for_forwarding(body: Message) -> Message:
 
 
 @lru_cache(maxsize=1024)
-def _end_of_type_field(message_class: type[Message]) -> int:
-    """Return how many bytes of an encoded body are its `{"type":"..."`. msgspec writes that field first."""
-    return len(encode({"type": tag_of(message_class)})) - len(b"}")
+def _type_field(message_class: type[Message]) -> bytes:
+    """Return how an encoded body begins: `{"type":"..."`. msgspec writes that field first."""
+    return encode({"type": tag_of(message_class)}).removesuffix(b"}")
 
 
 # Decoding a line whose type is one of those that the node expects.

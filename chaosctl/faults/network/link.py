@@ -78,8 +78,10 @@ class Links(dict[tuple[str, str, str], Link]):
         A node's messages to itself arrive immediately, unless a rule names only that node in both `from` and `to`.
         """
         source, dest, message_type = key
-        sender, receiver = (self.topology.end(name, self.home_of(name)) for name in (source, dest))
-        rules = self.topology.rules_for(sender, receiver, message_type)
+        rules = []
+        if self._table.links or self._table.regions:  # Most runs of a search have neither, and build many links.
+            sender, receiver = (self.topology.end(name, self.home_of(name)) for name in (source, dest))
+            rules = self.topology.rules_for(sender, receiver, message_type)
         if source == dest:
             link = Link(ConstantSampler(0.0))
             rules = [rule for rule in rules if rule.sources == rule.dests == [source]]

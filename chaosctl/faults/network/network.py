@@ -138,7 +138,7 @@ class Network:
         factor = self._rank_factors.get(ends)
         if factor is None:
             factor = self._rank_factors[ends] = self._random.getrandbits(64)
-        hashed = (2 * due_ns + 1) * factor % 2**64  # An odd multiplier, so that the time 0 does not always give 0.
+        hashed = (2 * due_ns + 1) * factor & (2**64 - 1)  # An odd multiplier, or the time 0 would always give 0.
         top_20_bits = hashed >> 44
         return top_20_bits - 2**19
 

@@ -27,12 +27,6 @@ from chaosctl.support.units import NS_PER_S
 MAX_STEPS_PER_INSTANT = 1_000_000
 """Events allowed while time stands still. More indicate a busy loop."""
 
-RANK_STRIDE = 1 << 42
-"""Simultaneous events sort by `rank * RANK_STRIDE + number`, where `number` counts the events scheduled so far.
-
-No run has this many events, so that integer sorts like the pair (rank, number), but compares faster.
-"""
-
 MAX_PENDING_EVENTS = 100_000
 """More pending events mean that messages multiply without bound. They would take hundreds of megabytes."""
 
@@ -65,7 +59,7 @@ class VirtualClock:
         self.reactions: deque[Callable[[], None]] = deque()
         """What must run between the current event and the next: the steppers whose tasks it has woken."""
         self._is_interrupted = is_interrupted
-        self._heap: list[tuple[int, int, Scheduled]] = []  # Time, order and event. Plain tuples compare fastest.
+        self._heap: list[tuple[int, int, int, Scheduled]] = []  # Time, rank, number and event.
         self._event_count = 0
         self._ns_per_event = NS_PER_S // events_per_s
 
@@ -76,8 +70,8 @@ class VirtualClock:
         """
         event = Scheduled(action)
         self._event_count += 1
-        order = rank * RANK_STRIDE + self._event_count
-        heappush(self._heap, (time_ns if time_ns > self.now_ns else self.now_ns, order, event))  # `max` is slower.
+        time_ns = time_ns if time_ns > self.now_ns else self.now_ns  # `max` is slower.
+        heappush(self._heap, (time_ns, rank, self._event_count, event))
         if len(self._heap) > MAX_PENDING_EVENTS:
             self._end_for_backlog()
         return event
@@ -93,7 +87,7 @@ class VirtualClock:
                 if not main.tasks:
                     return
             elif heap:
-                time_ns, _order, event = heappop(heap)
+                time_ns, _rank, _number, event = heappop(heap)
                 if event.action is not None:
                     self._step_to(time_ns)
                     event.action()

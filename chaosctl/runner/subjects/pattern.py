@@ -67,7 +67,8 @@ class PatternSubject(Subject):
         self.default_workload = next(iter(pattern.workloads), "")
         self.default_grace_s = self._recovery_s or Subject.default_grace_s
         self.default_recovery_timeout_s = RECOVERY_MARGIN * self._recovery_s
-        self._simulated_nodes: list[Node] = []
+        # Not the nodes themselves. They would keep each run of a search in memory until a full garbage collection.
+        self._passes_of_nodes: list[dict[str, int]] = []
 
         self.databases = pattern.servers(system.options, self.placement)
         """The kind of real database server of each node that has one."""
@@ -139,13 +140,14 @@ class PatternSubject(Subject):
         )
 
     def simulate_node(self, launch: Launch, host: "SimulatedHost") -> Node:
-        self._simulated_nodes.append(Node(host, self.pattern, launch.settings))
-        return self._simulated_nodes[-1]
+        node = Node(host, self.pattern, launch.settings)
+        self._passes_of_nodes.append(node.passes)
+        return node
 
     def passed_points(self) -> Counter[str]:
         passes: Counter[str] = Counter()
-        for node in self._simulated_nodes:
-            passes.update(node.passes)
+        for passes_of_node in self._passes_of_nodes:
+            passes.update(passes_of_node)
         return passes
 
     def check_machine(self) -> None:
