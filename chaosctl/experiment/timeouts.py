@@ -17,6 +17,7 @@ so `Timeouts.advice` would tell the user to set 750 ms.
 """
 
 from collections.abc import Iterator
+from functools import lru_cache
 from itertools import combinations, product
 from math import ceil
 from operator import attrgetter
@@ -30,7 +31,7 @@ from chaosctl.experiment.placement import place
 from chaosctl.experiment.topology import End, RoundTrip, Topology
 from chaosctl.experiment.validation.options import duration_options
 from chaosctl.experiment.values import duration_text
-from chaosctl.node.pattern import Interval, Pattern, Pause, Timeout
+from chaosctl.node.pattern import Interval, Options, Pattern, Pause, Timeout
 
 MAX_LOCAL_ROUND_TRIP_S = 0.02
 """The default timeouts of patterns and clients suit round trips up to this length."""
@@ -263,14 +264,16 @@ def _distinct_clients(experiment: Experiment, topology: Topology, serving_nodes:
     return list(dict.fromkeys(topology.end(name, home) for name in names for home in homes))
 
 
+@lru_cache(maxsize=64)  # Reading annotations is slow, and a swarm asks several times for each seed.
+def _duration_fields(options: type[Options]) -> list[msgspec.structs.FieldInfo]:
+    durations = duration_options(options)
+    fields = msgspec.structs.fields(options)
+    return [field for field in fields if field.name in durations and isinstance(field.default, int | float)]
+
+
 def _read_options(pattern: Pattern, given: dict[str, Any], factor: int) -> dict[str, _Setting]:
     """Return the pattern's options whose default is one duration, and not a list or None, sorted by name."""
-    durations = duration_options(pattern.options)
-    fields = [
-        field
-        for field in msgspec.structs.fields(pattern.options)
-        if field.name in durations and isinstance(field.default, int | float)
-    ]
+    fields = _duration_fields(pattern.options)
 
     # Intervals and pauses grow at most as much as any timeout in the file. Suppose that the network asks for a factor
     # of 5, but the file only doubles the election timeout. Heartbeats that were 5 times as rare could come after that

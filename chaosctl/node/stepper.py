@@ -89,7 +89,7 @@ class Stepper:
                 for _ in range(MAX_CLEANUP_WAITS):
                     task.cancel_wait()
                     task.context.run(task.coroutine.throw, Cancelled())
-        self._current = None
+        # `_current` stays set: an abandoned task runs once more when Python frees it, and must be able to wait.
         self.timers.clear()
         self.ready.clear()
 

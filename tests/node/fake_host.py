@@ -23,6 +23,7 @@ from chaosctl.node.host import Settings
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
+from chaosctl.runner.runtimes.node_process import TrioScheduler
 from chaosctl.support.units import to_ns
 
 MAX_TEST_S = 3600
@@ -81,6 +82,7 @@ class FakeHost:
 
     def __init__(self, disk: FakeDisk | None = None, points: dict[str, int] | None = None) -> None:
         self.disk = disk or FakeDisk()
+        self.scheduler = TrioScheduler()
         self.points = points if points is not None else {}
         self.lines: list[dict[str, Any]] = []  # All output, decoded.
         self.exit_reason: str | None = None  # None while the node runs.
@@ -92,14 +94,8 @@ class FakeHost:
     def now_ns(self) -> int:
         return to_ns(trio.current_time() - self._start_time)
 
-    async def sleep(self, seconds: float) -> None:
-        await trio.sleep(seconds)
-
-    def timeout(self, seconds: float) -> trio.CancelScope:
-        return trio.move_on_after(seconds)
-
     def transmit(self, line: bytes) -> None:
-        if self.exit_reason is None:
+        if self.exit_reason is None and not self.scheduler.has_ended:
             self.lines.append(json.loads(line))
 
     def is_drained(self) -> bool:
@@ -137,7 +133,7 @@ class Bench:
         self.host = FakeHost(self.disk, self.points)
         node_settings = Settings(**{"incarnation": self.incarnation, "events": True, **settings})
         self.node = Node(self.host, self.pattern, node_settings)
-        self.nursery.start_soon(self._run, self.host, self.node)
+        await self.nursery.start(self._run, self.host)
         if init:
             self.init()
             await self.settle()
@@ -176,11 +172,13 @@ class Bench:
         await self.settle()
         await self.start(**settings)
 
-    async def _run(self, host: FakeHost, node: Node) -> None:
+    async def _run(self, host: FakeHost, task_status: trio.TaskStatus[None]) -> None:
         """Run the node. If it raises an exception, keep that in `host.exception`."""
         try:
             with host.scope:
-                await node.run()
+                async with trio.open_nursery() as host.scheduler.nursery:
+                    task_status.started()
+                    await trio.sleep_forever()
         except* Exception as bugs:
             host.exception = bugs.exceptions[0]
             host.end("a bug")

@@ -5,9 +5,8 @@
 
 import pytest
 import trio
-from chaosctl.node.workers import MAX_EARLY_MESSAGES
 
-from chaosctl.node.dispatch import handler_table
+from chaosctl.node.dispatch import MAX_EARLY_MESSAGES, handler_table
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import ErrorCode, Message
 from chaosctl.node.node import Node

@@ -79,7 +79,7 @@ class Links(dict[tuple[str, str, str], Link]):
         """
         source, dest, message_type = key
         rules = []
-        if self._table.links or self._table.regions:  # Most runs of a search have neither, and build many links.
+        if self._table.links or self._table.round_trips:  # Most runs of a search have neither, and build many links.
             sender, receiver = (self.topology.end(name, self.home_of(name)) for name in (source, dest))
             rules = self.topology.rules_for(sender, receiver, message_type)
         if source == dest:

@@ -151,12 +151,8 @@ class SimulatedHost:
         return dict(self._machine.points)
 
     def record_point(self, name: str, count: int) -> None:
-        self.raise_if_exited()
-        self._machine.points[name] = count
-
-    def raise_if_exited(self) -> None:
-        if self.has_exited:
-            raise Cancelled
+        if not self.has_exited:
+            self._machine.points[name] = count
 
     def _run(self) -> None:
         """Run the node's tasks until all wait, and pass on their output. An exception ends the node, like a process."""
@@ -275,7 +271,8 @@ class _TimedDisk:
 
     async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:
         """Make the writes durable after `seconds`. The disk keeps working while the node is paused."""
-        self._host.raise_if_exited()
+        if self._host.has_exited:
+            raise Cancelled
         self._disk.begin_sync(writes)
         done_ns = self._host.clock.now_ns + to_ns(seconds)
         self._commit_timer = self._host.clock.call_at(done_ns, self._disk.finish_sync)

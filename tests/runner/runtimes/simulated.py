@@ -5,11 +5,9 @@ to them. A program is what runs on a node. Times are in nanoseconds, so `5 * MS`
 """
 
 from collections.abc import Awaitable, Callable
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
-
-import trio
-from outcome import Value
 
 from chaosctl.node.host import Settings
 from chaosctl.runner.runtimes.runtime import Launch
@@ -27,11 +25,7 @@ class FunctionProgram:
 
     def __init__(self, host: SimulatedHost, body: Callable[[SimulatedHost], Awaitable[None]]) -> None:
         self.host = host
-        self.body = body
-
-    async def run(self) -> None:
-        await self.body(self.host)
-        await trio.sleep_forever()
+        host.scheduler.spawn(copy_context(), body, host)
 
     def receive(self, line: bytes) -> None:
         self.host.transmit(b"ignored " + line)
@@ -42,22 +36,13 @@ class Echo:
 
     def __init__(self, host: SimulatedHost) -> None:
         self.host = host
-        self.task: trio.lowlevel.Task | None = None
-
-    async def run(self) -> None:
-        def abort(_: object) -> trio.lowlevel.Abort:
-            self.task = None
-            return trio.lowlevel.Abort.SUCCEEDED
-
-        while True:
-            self.task = trio.lowlevel.current_task()
-            line = await trio.lowlevel.wait_task_rescheduled(abort)
-            self.host.transmit(b"%s at %d" % (line, self.host.now_ns() // MS))
 
     def receive(self, line: bytes) -> None:
-        assert self.task is not None, "a line came while the last one was not yet read"
-        task, self.task = self.task, None
-        trio.lowlevel.reschedule(task, Value(line))
+        assert not self.host.scheduler.tasks, "a line came while the last one was not yet read"
+        self.host.scheduler.spawn(copy_context(), self.echo, line)
+
+    async def echo(self, line: bytes) -> None:
+        self.host.transmit(b"%s at %d" % (line, self.host.now_ns() // MS))
 
 
 class Exit(NamedTuple):

@@ -4,15 +4,12 @@
 scheduled with `call_at`. Times are in nanoseconds.
 """
 
-import gc
-
 import pytest
-import trio
 
 from chaosctl.runner.runtimes import virtual_clock
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
 from chaosctl.runner.runtimes.virtual_clock import LimitReached
-from chaosctl.support.units import NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_S
 from tests.runner.runtimes.simulated import ANY_SEED, MS
 
 YEAR_NS = 365 * 86_400 * NS_PER_S
@@ -64,16 +61,11 @@ def test_an_event_in_the_past_fires_now() -> None:
 def test_a_woken_task_runs_before_the_next_simultaneous_event() -> None:
     async def main(simulation: Simulation) -> list[str]:
         fired: list[str] = []
-        woken = trio.Event()
-
-        async def wait() -> None:
-            await woken.wait()
-            fired.append("task")
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(wait)
-            simulation.call_at(MS, woken.set)
-            simulation.call_at(MS, lambda: fired.append("next event"))
+        queue = simulation.wait_queue()
+        simulation.call_at(MS, queue.unpark)
+        simulation.call_at(MS, lambda: fired.append("next event"))
+        await queue.park()
+        fired.append("task")
         await simulation.sleep_until(2 * MS)
         return fired
 
@@ -88,60 +80,19 @@ def test_time_keeps_nanosecond_precision_after_a_year() -> None:
     assert run_simulated(ANY_SEED, main) == YEAR_NS + 1
 
 
-@pytest.mark.parametrize("seconds", [0.001, 0.3, 1.001, 0.1 + 0.2, 12345.678901234])
-def test_trio_deadlines_pass_in_virtual_time_between_events(seconds: float) -> None:
-    async def main(simulation: Simulation) -> tuple[int, list[int]]:
-        times: list[int] = []
-        for offset in (-MS, MS):
-            time_ns = to_ns(seconds) + offset
-            simulation.call_at(time_ns, lambda: times.append(simulation.now_ns()))
-        with trio.move_on_after(seconds) as scope:
-            await trio.sleep_forever()
-        assert scope.cancelled_caught
-        return simulation.now_ns(), times
-
-    cancelled_ns, times = run_simulated(ANY_SEED, main)
-    assert abs(cancelled_ns - to_ns(seconds)) <= 1
-    assert len(times) == 1, "only the event before the deadline has fired"
-
-
-def test_the_seed_breaks_ties_between_events_and_deadlines() -> None:
-    async def main(simulation: Simulation) -> str:
-        first: list[str] = []
-        simulation.call_at(MS, lambda: first.append("event"))
-        with trio.move_on_after(0.001):
-            await trio.sleep_forever()
-        return first[0] if first else "deadline"
-
-    orders = {seed: run_simulated(seed, main) for seed in range(20)}
-    assert set(orders.values()) == {"event", "deadline"}
-    assert orders == {seed: run_simulated(seed, main) for seed in range(20)}
-
-
 def test_a_deadlock_is_detected() -> None:
     cleanup_times: list[int] = []
 
     async def main(simulation: Simulation) -> None:
         try:
             await simulation.sleep_until(3 * MS)
-            await trio.sleep_forever()
+            await simulation.wait_queue().park()
         finally:
             cleanup_times.append(simulation.now_ns())
 
     with pytest.raises(LimitReached, match=r"deadlock at 0\.003000 s"):
         run_simulated(ANY_SEED, main)
     assert cleanup_times == [3 * MS], "the main task is cancelled, so that it can save the recording"
-
-
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # From the abandoned task.
-def test_a_deadlock_in_a_shielded_task_is_detected() -> None:
-    async def main(_: Simulation) -> None:
-        with trio.CancelScope(shield=True):
-            await trio.sleep_forever()
-
-    with pytest.raises(LimitReached, match="deadlock"):
-        run_simulated(ANY_SEED, main)
-    gc.collect()
 
 
 def test_an_event_that_reschedules_itself_hits_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -161,9 +112,9 @@ def test_an_event_that_reschedules_itself_hits_the_step_limit(monkeypatch: pytes
 def test_a_task_that_only_yields_hits_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 1_000)
 
-    async def main(_: Simulation) -> None:
+    async def main(simulation: Simulation) -> None:
         while True:
-            await trio.lowlevel.checkpoint()
+            await simulation.sleep_until(0)
 
     with pytest.raises(LimitReached, match="never waits"):
         run_simulated(ANY_SEED, main)
@@ -195,8 +146,7 @@ def test_an_exception_in_an_event_propagates_unwrapped() -> None:
 
 def test_an_exception_in_main_propagates_unwrapped() -> None:
     async def main(_: Simulation) -> None:
-        async with trio.open_nursery():
-            raise ZeroDivisionError
+        raise ZeroDivisionError
 
     with pytest.raises(ZeroDivisionError):
         run_simulated(ANY_SEED, main)

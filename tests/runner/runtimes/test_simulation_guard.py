@@ -14,10 +14,10 @@ import time
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import copy_context
 from pathlib import Path
 
 import pytest
-import trio
 
 from chaosctl.runner.runtimes import guard, watchdog
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
@@ -64,11 +64,10 @@ def test_child_tasks_are_guarded() -> None:
     async def call_forbidden(host: SimulatedHost) -> None:
 
         async def later() -> None:
-            await host.sleep(0.001)
+            await host.scheduler.sleep(0.001)
             time.time()
 
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(later)
+        host.scheduler.spawn(copy_context(), later)
 
     assert simulate(start_one_node, program_of(call_forbidden)).exits == [Exit("n1", incarnation=0, status=1)]
 
@@ -121,7 +120,7 @@ def test_the_watchdog_allows_a_busy_node_that_yields(monkeypatch: pytest.MonkeyP
     async def work(host: SimulatedHost) -> None:
         for _ in range(40):
             sum(range(200_000))
-            await host.sleep(0.0001)
+            await host.scheduler.sleep(0.0001)
         host.transmit(b"done")
 
     assert simulate(start_one_node, program_of(work)).lines == ["done"]

@@ -12,7 +12,6 @@ import time
 from pathlib import Path
 
 import pytest
-import trio
 
 from chaosctl.experiment.load import load_file
 from chaosctl.node.host import Settings
@@ -179,28 +178,16 @@ def test_no_search_tolerates_a_run_that_the_simulation_had_to_stop(monkeypatch: 
 class InterruptedOnce(Role):
     """Computes forever, and receives Ctrl-C meanwhile."""
 
-    ctrl_c_presses = 1
-
     async def on_go(self, _go: Go) -> None:
-        for _ in range(self.ctrl_c_presses):
-            os.kill(os.getpid(), signal.SIGINT)
+        os.kill(os.getpid(), signal.SIGINT)
         while True:
             pass
 
 
-class InterruptedTwice(InterruptedOnce):
-    """Computes forever, and receives Ctrl-C twice."""
-
-    ctrl_c_presses = 2
-
-
-@pytest.mark.parametrize("role", [InterruptedOnce, InterruptedTwice])
-def test_ctrl_c_interrupts_a_busy_handler(role: type[Role], monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first Ctrl-C takes effect at the next watchdog tick, and the second immediately."""
-    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.01)
+def test_ctrl_c_interrupts_a_busy_handler() -> None:
     previous_handler = signal.getsignal(signal.SIGINT)
     with pytest.raises(KeyboardInterrupt):
-        run_role(role, until_ms=2)
+        run_role(InterruptedOnce, until_ms=2)
     assert signal.getsignal(signal.SIGINT) is previous_handler
 
 
@@ -234,23 +221,13 @@ def test_shutdown_writes_no_traceback() -> None:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # From the abandoned task.
-def test_a_task_that_ignores_cancellation_does_not_hang_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "MAX_CLEANUP_STEPS", 100)
-
-    class IgnoresCancellation:
-        def __init__(self, host: SimulatedHost) -> None: ...
-
-        def receive(self, line: bytes) -> None: ...
-
-        async def run(self) -> None:
+def test_a_task_that_ignores_cancellation_does_not_hang_shutdown() -> None:
+    class IgnoresCancellation(Role):
+        async def on_go(self, go: Go) -> None:
             while True:
-                with contextlib.suppress(trio.Cancelled):
-                    await trio.sleep_forever()
+                with contextlib.suppress(BaseException):
+                    await self.send("n1", go)
+                    await self.sleep(10)
 
-    async def main(simulation: Simulation) -> None:
-        simulation.start(launch())
-        await simulation.sleep_until(MS)
-
-    with pytest.raises(LimitReached, match="never waits"):
-        run_simulated(ANY_SEED, main, lambda _, host: IgnoresCancellation(host))
+    assert len(run_role(IgnoresCancellation, until_ms=20, kill_ms=10)) == 2, "only init_ok and the first message"
     gc.collect()

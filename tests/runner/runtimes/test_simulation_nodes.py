@@ -9,8 +9,6 @@ The default program echoes each line with the time: "one at 7" means that it rea
 import asyncio
 import signal
 
-import trio
-
 from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation
@@ -64,18 +62,16 @@ def test_finally_blocks_of_a_killed_node_have_no_effect() -> None:
 
     async def clean_up(host: SimulatedHost) -> None:
         try:
-            await host.sleep(10)
+            await host.scheduler.sleep(10)
         finally:
             host.transmit(b"goodbye")
             reached.append("after sending")
             try:
-                with trio.CancelScope(shield=True):
-                    await host.disk.commit({"ghost": b"1"}, 0.001)
-                    reached.append("after storing")
+                await host.disk.commit({"ghost": b"1"}, 0.001)
+                reached.append("after storing")
             finally:
-                with trio.CancelScope(shield=True):
-                    await host.sleep(1)
-                    reached.append("after sleeping")
+                await host.scheduler.sleep(1)
+                reached.append("after sleeping")
 
     async def scenario(simulation: Simulation) -> None:
         simulation.start(launch())
@@ -118,7 +114,7 @@ def stderr_of_failure(main) -> str:
 
 def test_an_exception_exits_1_with_a_traceback() -> None:
     async def fail(host: SimulatedHost) -> None:
-        await host.sleep(0.001)
+        await host.scheduler.sleep(0.001)
         raise ZeroDivisionError("a bug of the pattern")
 
     stderr = stderr_of_failure(fail)
@@ -131,7 +127,7 @@ def test_awaiting_asyncio_exits_1_with_an_explanation() -> None:
         await asyncio.sleep(0)
 
     stderr = stderr_of_failure(wait)
-    assert "Are you trying to use a library written for some other framework like asyncio?" in stderr
+    assert "trio and asyncio do not run in a simulation. Use self.lock(), self.signal()" in stderr
 
 
 def test_an_exception_in_the_constructor_exits_1() -> None:
@@ -163,10 +159,10 @@ def test_a_pause_delays_input_and_keeps_its_order() -> None:
 
 def test_a_pause_delays_sleeps_and_timeouts() -> None:
     async def wait(host: SimulatedHost) -> None:
-        with host.timeout(0.004) as scope:
-            await trio.sleep_forever()
+        with host.scheduler.timeout(0.004) as scope:
+            await host.scheduler.wait_queue().park()
         host.transmit(b"timed out %d at %d" % (scope.cancelled_caught, host.now_ns() // MS))
-        await host.sleep(0.010)
+        await host.scheduler.sleep(0.010)
         host.transmit(b"slept at %d" % (host.now_ns() // MS))
 
     async def scenario(simulation: Simulation) -> None:
@@ -183,10 +179,10 @@ def test_a_pause_delays_sleeps_and_timeouts() -> None:
 
 def test_a_timeout_does_not_fire_after_its_block() -> None:
     async def wait(host: SimulatedHost) -> None:
-        with host.timeout(0.004) as scope:
-            await host.sleep(0.003)
-        await host.sleep(0.010)
-        host.transmit(b"slept at %d, cancelled %d" % (host.now_ns() // MS, scope.cancel_called))
+        with host.scheduler.timeout(0.004) as scope:
+            await host.scheduler.sleep(0.003)
+        await host.scheduler.sleep(0.010)
+        host.transmit(b"slept at %d, cancelled %d" % (host.now_ns() // MS, scope.cancelled_caught))
 
     async def scenario(simulation: Simulation) -> None:
         simulation.start(launch())

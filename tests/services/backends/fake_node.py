@@ -15,6 +15,7 @@ from chaosctl.node.points import PointTracker
 from chaosctl.node.reporter import EventReporter
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import MessageEncoder
+from chaosctl.runner.runtimes.node_process import TrioScheduler
 
 NODE_ID = "n1"
 
@@ -59,7 +60,7 @@ async def running_node(disk, incarnation):
     host = SimpleNamespace(
         disk=disk,
         now_ns=lambda: 0,
-        timeout=trio.move_on_after,
+        scheduler=TrioScheduler(),
         recall_points=dict,
         is_drained=lambda: False,
     )
