@@ -238,12 +238,6 @@ async def test_handler_that_waits_does_not_keep_others_waiting(node):
     assert node.sent("wait_ok")
 
 
-async def test_idle_task_is_woken_with_the_next_message(node):
-    for number in range(3):
-        await node.ask(type="count", msg_id=number)
-    assert len(set(node.probe.tasks)) == 1
-
-
 async def test_context_variables_do_not_leak_between_handlers(node):
     for number in range(3):
         await node.ask(type="count", msg_id=number)
@@ -263,7 +257,6 @@ async def test_timeout_does_not_leak_into_the_next_handler(node):
     node.deliver("c1", type="wait", msg_id=3, seconds=4.0)  # The first scope's 5 s are over in the middle of this one.
     await trio.sleep(4.5)
     assert [body["in_reply_to"] for body in node.sent("wait_ok")] == [1, 2, 3]
-    assert len(set(node.probe.tasks)) == 1
 
 
 async def test_message_during_shutdown_raises_nothing(node):

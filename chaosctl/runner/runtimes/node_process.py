@@ -127,7 +127,8 @@ class TrioScheduler:
         """
 
     def spawn(self, context: Context, function: TaskFunction, *arguments: Any) -> None:
-        context.run(self.nursery.start_soon, self._run_task, function, *arguments)
+        if not self.has_ended:
+            context.run(self.nursery.start_soon, self._run_task, function, *arguments)
 
     async def sleep(self, seconds: float) -> None:
         await trio.sleep(max(seconds, 0) * self._slowdown)

@@ -79,13 +79,12 @@ class SimulatedHost:
         self._machine = machine
         self._on_line = on_line
         self._on_exit = on_exit
-        self._output: list[bytes] = []
         self._program: Program | None = None
         self._is_read_scheduled = False
 
     # What the simulation does to the node.
 
-    def start(self, context: Context, create_program: Callable[[SimulatedHost], Program]) -> None:
+    def start(self, context: Context, create_program: Callable[[SimulatedHost], Program], rank: int) -> None:
         """Create the program in a task of the node, so that an exception there ends only the node."""
 
         async def create() -> None:
@@ -93,7 +92,7 @@ class SimulatedHost:
             self._read_soon()
 
         self.scheduler.spawn(context, create)
-        self.clock.reactions.append(self._run)
+        self.clock.call_at(self.clock.now_ns, self._run, rank)
 
     def end(self, status: int) -> None:
         """Exit immediately. Further calls do nothing."""
@@ -136,7 +135,7 @@ class SimulatedHost:
 
     def transmit(self, line: bytes) -> None:
         if not self.has_exited:
-            self._output.append(line)
+            self._on_line(line)
 
     def is_drained(self) -> bool:
         """Always true, because simulated output is not buffered."""
@@ -155,7 +154,7 @@ class SimulatedHost:
             self._machine.points[name] = count
 
     def _run(self) -> None:
-        """Run the node's tasks until all wait, and pass on their output. An exception ends the node, like a process."""
+        """Run the node's tasks until all wait. An exception ends the node, like a process."""
         try:
             self.scheduler.run()
         except Livelock as livelock:
@@ -163,10 +162,6 @@ class SimulatedHost:
         except Exception as bug:
             self._machine.stderr.append("".join(traceback.format_exception(bug)) + f"{blame(bug)}\n")
             self.end(FAILED_STATUS)
-        if self._output:
-            lines, self._output = self._output, []
-            for line in lines:
-                self._on_line(line)
 
     def _schedule_timer(self, timer: Timer) -> None:
         self.clock.call_at(self.clock.now_ns + to_ns(timer.seconds), partial(self._expire, timer))

@@ -78,10 +78,11 @@ class Simulation:
         self._seed = seed
         self._clock = clock
         # On real processes, tasks that are ready together run in any order. Here the seed chooses one.
-        self._shuffle = random_stream(seed, "scheduler").shuffle
+        self._order = random_stream(seed, "scheduler")
         self._create_program = create_program
         self._machines: dict[str, Machine] = {}
         self._hosts: dict[str, SimulatedHost] = {}
+        self._lines: list[tuple[str, bytes]] = []
 
     def now_ns(self) -> int:
         return self._clock.now_ns
@@ -105,8 +106,8 @@ class Simulation:
         host = SimulatedHost(
             machine,
             self._clock,
-            self._shuffle,
-            partial(self.on_line, launch.node),
+            self._order.shuffle,
+            partial(self._queue_line, launch.node),
             partial(self._queue_exit, launch.node, launch.incarnation),
         )
         if self.queue_timer:
@@ -116,7 +117,8 @@ class Simulation:
         # The node's tasks inherit this context, from which the guard knows whose code is running.
         context = copy_context()
         context.run(current_node.set, launch.node)
-        host.start(context, partial(self._create_program, launch))
+        rank = -self._order.getrandbits(20)  # Nodes that start together do so in any order.
+        host.start(context, partial(self._create_program, launch), rank)
 
     def kill(self, node: str) -> None:
         self._hosts[node].end(KILLED_STATUS)
@@ -160,6 +162,16 @@ class Simulation:
         if node not in self._machines:
             self._machines[node] = Machine(node, MemoryDisk(LazyRandom(self._seed, f"disk/{node}")))
         return self._machines[node]
+
+    def _queue_line(self, node: str, line: bytes) -> None:
+        if not self._lines:  # Otherwise a call is already scheduled, and will report this line too.
+            self._clock.call_soon(self._report_lines)
+        self._lines.append((node, line))
+
+    def _report_lines(self) -> None:
+        lines, self._lines = self._lines, []
+        for node, line in lines:
+            self.on_line(node, line)
 
     def _queue_exit(self, node: str, incarnation: int, status: int) -> None:
         """Schedule `on_exit` behind the lines that are already queued."""

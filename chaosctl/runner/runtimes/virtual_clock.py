@@ -5,7 +5,7 @@ The clock jumps to the earliest event and runs it. Tasks that the event wakes ru
 The clock also ends a run that would never finish:
 
 - A deadlock: every task waits, and no event is left.
-- A busy loop: the simulation takes step after step, but time stands still. A *step* is one event.
+- A busy loop: the simulation takes step after step, but time stands still. A *step* is an event or a reaction.
 - A backlog: too many events are pending at once.
 - A flood: time passes, but with too many events per second.
 
@@ -25,7 +25,7 @@ from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 
 MAX_STEPS_PER_INSTANT = 1_000_000
-"""Events allowed while time stands still. More indicate a busy loop."""
+"""Steps allowed while time stands still. More indicate a busy loop."""
 
 MAX_PENDING_EVENTS = 100_000
 """More pending events mean that messages multiply without bound. They would take hundreds of megabytes."""
@@ -53,11 +53,11 @@ class VirtualClock:
         assert 0 < events_per_s <= NS_PER_S, "there is at most one event per nanosecond"
         self.now_ns = 0
         self.steps = 0
-        """Events since time last advanced."""
+        """Steps since time last advanced."""
         self.limit: LimitReached | None = None
         """The first limit that the run has reached."""
         self.reactions: deque[Callable[[], None]] = deque()
-        """What must run between the current event and the next: the steppers whose tasks it has woken."""
+        """What must run between the current event and the next, such as the steppers whose tasks it has woken."""
         self._is_interrupted = is_interrupted
         self._heap: list[tuple[int, int, int, Scheduled]] = []  # Time, rank, number and event.
         self._event_count = 0
@@ -76,11 +76,21 @@ class VirtualClock:
             self._end_for_backlog()
         return event
 
+    def call_soon(self, action: Callable[[], None]) -> None:
+        """Call a function after the events that are due now. Mostly there are none, and it can skip the queue."""
+        if self._heap and self._heap[0][0] == self.now_ns:
+            self.call_at(self.now_ns, action)
+        else:
+            self.reactions.append(action)
+
     def run(self, main: Stepper) -> None:
         """Run events until the tasks of `main` have ended. Raises LimitReached or Interrupted if that comes first."""
         heap, reactions = self._heap, self.reactions
         while self.limit is None:
-            if reactions:
+            self.steps += 1
+            if self.steps > MAX_STEPS_PER_INSTANT:
+                self._end_for_busy_loop()
+            elif reactions:
                 reactions.popleft()()
             elif main.ready:
                 main.run()
@@ -88,9 +98,11 @@ class VirtualClock:
                     return
             elif heap:
                 time_ns, _rank, _number, event = heappop(heap)
-                if event.action is not None:
-                    self._step_to(time_ns)
-                    event.action()
+                if event.action is None:
+                    continue
+                if time_ns != self.now_ns:
+                    self._advance_to(time_ns)
+                event.action()
             else:
                 self.end_by_limit(f"deadlock at {self._time_text()}: every task waits, but no event is left")
         raise self.limit
@@ -99,20 +111,18 @@ class VirtualClock:
         """End the run after the current event. Raising here would let the code of a node catch the error."""
         self.limit = self.limit or LimitReached(f"chaosctl ended the simulation: {reason}")
 
-    def _step_to(self, time_ns: int) -> None:
-        if time_ns == self.now_ns:
-            self.steps += 1
-            if self.steps >= MAX_STEPS_PER_INSTANT:
-                self.end_by_limit(
-                    f"{self.steps:,} steps at {self._time_text()}, but time does not pass: a task never waits"
-                )
-            return
+    def _advance_to(self, time_ns: int) -> None:
         if self._is_interrupted():
             raise Interrupted
         self.now_ns = time_ns
         self.steps = 0
         if self._event_count > MAX_BURST_EVENTS + time_ns // self._ns_per_event:
             self._end_for_flood()
+
+    def _end_for_busy_loop(self) -> None:
+        self.end_by_limit(
+            f"{MAX_STEPS_PER_INSTANT:,} steps at {self._time_text()}, but time does not pass: a task never waits"
+        )
 
     def _end_for_backlog(self) -> None:
         self.end_by_limit(

@@ -30,7 +30,7 @@ from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
 from chaosctl.runner.runtimes.virtual_clock import LimitReached
 from chaosctl.support.errors import ExitCode, RunError
-from tests.runner.runtimes.simulated import ANY_SEED, MS, launch
+from tests.runner.runtimes.simulated import ANY_SEED, MS, launch, simulate
 
 EXPERIMENT = Path(__file__).parents[3] / "experiments" / "paxos" / "no-fault.toml"
 INIT = b'{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1"]}}'
@@ -92,6 +92,19 @@ def test_endless_zero_sleeps_hit_the_step_limit(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 2_000)
     with pytest.raises(LimitReached, match=r"2,000 steps at 0\.001000 s"):
         run_role(YieldsForever, until_ms=2)
+
+
+def test_endless_messages_without_latency_hit_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 100)
+
+    async def scenario(simulation: Simulation) -> None:
+        simulation.on_line = simulation.deliver
+        simulation.start(launch())
+        simulation.deliver("n1", b"again")
+        await simulation.sleep_until(MS)
+
+    with pytest.raises(LimitReached, match="100 steps"):
+        simulate(scenario)
 
 
 def test_a_killed_role_cannot_send_from_finally() -> None:

@@ -28,6 +28,16 @@ def test_node_reads_its_lines_in_the_order_of_delivery() -> None:
     assert simulate(scenario).lines == ["one at 0", "two at 0", "three at 0"]
 
 
+def test_nodes_that_start_together_do_so_in_any_order() -> None:
+    async def scenario(simulation: Simulation) -> None:
+        for node in ("n1", "n2"):
+            simulation.start(launch(node))
+            simulation.deliver(node, node.encode())
+        await simulation.sleep_until(MS)
+
+    assert {simulate(scenario, seed=seed).lines[0] for seed in range(10)} == {"n1 at 0", "n2 at 0"}
+
+
 def test_on_line_is_not_called_from_inside_transmit() -> None:
     calls: list[str] = []
 
