@@ -253,10 +253,8 @@ class ForeignAwait(Exception):
     """A task has used an event loop, which does not exist in a simulation."""
 
     def __str__(self) -> str:
-        return (
-            "trio and asyncio do not run in a simulation. "
-            "Use self.lock(), self.signal(), self.sleep(), self.timeout() or self.spawn()"
-        )
+        # Short, and with the cure first, because reports cut off the error of a node.
+        return "use self.lock(), self.signal() or self.sleep(), not trio or asyncio"
 
 
 def _is_from_event_loop(error: Exception) -> bool:

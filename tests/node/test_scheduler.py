@@ -245,7 +245,7 @@ def test_an_event_loop_is_an_error_that_names_its_place_and_the_cure(library):
     async def handler(_tasks):
         await library()
 
-    with pytest.raises(ForeignAwait, match=r"Use self\.lock\(\), self\.signal\(\)") as error:
+    with pytest.raises(ForeignAwait, match=r"use self\.lock\(\), self\.signal\(\)") as error:
         started(handler)
     assert "handler" in [frame.name for frame in traceback.extract_tb(error.tb)]
 

@@ -5,6 +5,7 @@ counts are exact, so they make stable thresholds. A message from a node to itsel
 """
 
 from collections import Counter
+from functools import lru_cache
 from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.history.event_types.runner import Synced
@@ -86,12 +87,13 @@ def _count_traffic(recording: Recording) -> _Traffic | None:
     nodes = frozenset(recording.info.nodes)
     traffic = _Traffic(by_phase=Counter(), by_type=Counter())
     has_log = False
+    phases_at = lru_cache(maxsize=1)(observed.phases_at)  # A broadcast sends many messages at one time.
     for row in recording.messages():
         has_log = True
         is_between_nodes = row.process != row.dest and row.process in nodes and row.dest in nodes
         if row.status == "sent" and is_between_nodes:
             traffic.by_type[row.type] += 1
-            for phase in observed.phases_at(row.time):
+            for phase in phases_at(row.time):
                 traffic.by_phase[phase] += 1
 
     if not has_log or not recording.info.sees_messages:

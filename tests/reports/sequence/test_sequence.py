@@ -144,7 +144,7 @@ FIGURES = {
         "n3>n4 elected",
         "n4 leads",
     ],
-    "bully/leader-crash": ["n5 crash", "n4>!n5 election", "n4>n3 answer", "n4>n1,n2,n3 coordinator", "n4 leads"],
+    "bully/leader-crash": ["n5 crash", "n4>!n5 election", "n4>.*n3 answer", "n4>n1,n2,n3 coordinator", "n4 leads"],
     "leader-workers/hot-automatic": ["n1>n2 append to", "n2>n1 append ok", "n1 crash", "n2>.* claim", "n2 leads"],
     "raft/crash": ["n2 crash", ".* request vote", ".* vote yes", "n1 leads", "client>n1", "n1>.* append", "n1>client"],
 }
@@ -156,7 +156,7 @@ def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
     lines = rows_as_text(simulated(name))
     remaining = iter(lines)
     for expected in FIGURES[name]:
-        assert any(re.match(expected, line) for line in remaining), (expected, lines)
+        assert any(re.match(expected, line) for line in remaining), f"{expected} is not in {lines}"
 
 
 @pytest.mark.thorough

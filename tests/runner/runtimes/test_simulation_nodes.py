@@ -137,7 +137,7 @@ def test_awaiting_asyncio_exits_1_with_an_explanation() -> None:
         await asyncio.sleep(0)
 
     stderr = stderr_of_failure(wait)
-    assert "trio and asyncio do not run in a simulation. Use self.lock(), self.signal()" in stderr
+    assert "use self.lock(), self.signal() or self.sleep(), not trio or asyncio" in stderr
 
 
 def test_an_exception_in_the_constructor_exits_1() -> None:
