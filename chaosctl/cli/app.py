@@ -37,6 +37,7 @@ COMMAND_GROUPS = {
     "Search for failures": {
         "sweep": CommandEntry("sweep:sweep", "Simulate many seeds. Show failures and the spread of each metric."),
         "explore": CommandEntry("explore:explore", "Test your application or a pattern with every single fault."),
+        "verify": CommandEntry("verify:verify", "Model-check a pattern: try every order of events in a small run."),
         "shrink": CommandEntry("shrink:shrink", "Find the smallest experiment that still fails."),
         "compare": CommandEntry("compare:compare", "Run variants side by side with the same seeds."),
         "replay": CommandEntry("replay:replay", "Repeat a recorded simulation and compare the results."),

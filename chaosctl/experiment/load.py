@@ -47,7 +47,7 @@ from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import safe_name
 
-NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
+NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm", "verify")
 """These keys do not change what happens in a run: `[swarm]` cannot vary them."""
 
 

@@ -43,6 +43,12 @@ _decode_init = envelope_decoder((Init, Error))
 class Node:
     """One incarnation of one node. Raises BadInput if its settings do not fit the pattern."""
 
+    calls_class = RoleCalls
+
+    # These exist from `init` on.
+    incarnation: Incarnation
+    roles: dict[str, Role]
+
     def __init__(self, host: Host, pattern: Pattern, settings: Settings, backends: Backends | None = None) -> None:
         self._host = host
         self._pattern = pattern
@@ -79,11 +85,11 @@ class Node:
 
     async def _start(self, init: Init) -> None:
         """Create and start the roles that this node hosts, then answer `init`."""
-        node = self._create_incarnation(init)
+        node = self.incarnation = self._create_incarnation(init)
         node.points.passes = self.passes
         classes = {name: self._role_classes[name] for name, nodes in node.placement.items() if node.node_id in nodes}
-        calls = {name: RoleCalls(node, name, is_replicated=classes[name].is_replicated) for name in classes}
-        roles = {name: role_class(calls[name]) for name, role_class in classes.items()}
+        calls = {name: self.calls_class(node, name, is_replicated=classes[name].is_replicated) for name in classes}
+        roles = self.roles = {name: role_class(calls[name]) for name, role_class in classes.items()}
 
         self._dispatcher = Dispatcher(node, roles, self._control_handlers(node, roles))
         self._spawn(node.store.commit_forever, partial(self._report_and_crash, node.events))

@@ -133,9 +133,8 @@ class NodeStore:
                 await crash(f"sync failed: {failure}")
             self._committing_batch = None
 
-            for callback in batch.callbacks:
-                callback()
-            batch.waiters.unpark_all()
+            batch.finish()
+            del batch, writes  # To `verify`, two nodes would otherwise differ by their last commit.
 
     async def _commit(self, writes: dict[str, bytes | None]) -> None:
         if self._fault_errno is not None:
@@ -197,3 +196,9 @@ class _Batch:
     def __init__(self, waiters: WaitQueue) -> None:
         self.waiters = waiters
         self.callbacks: list[Callable[[], None]] = []
+
+    def finish(self) -> None:
+        for callback in self.callbacks:
+            callback()
+        self.callbacks.clear()
+        self.waiters.unpark_all()

@@ -52,12 +52,12 @@ class MessageEncoder:
         self._envelope_end: Callable[[], bytes] = causes.envelope_end if names_causes else lambda: b"}"
         self._encoded_node_id = encode(node_id)
         self._envelope_start_by_dest = {dest: self._envelope_start(dest) for dest in (*nodes, RUNNER)}
-        self._last_id = incarnation * IDS_PER_INCARNATION
+        self.last_id = incarnation * IDS_PER_INCARNATION
 
     def next_id(self) -> int:
         """Return a msg_id that this node has never used."""
-        self._last_id += 1
-        return self._last_id
+        self.last_id += 1
+        return self.last_id
 
     def encode_request(self, dest: str, body: Message, msg_id: int) -> bytes:
         """Encode a message that `dest` can reply to."""

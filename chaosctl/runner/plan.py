@@ -48,6 +48,8 @@ class Plan:
     workload: Workload
     origin: Origin | None = None
     """None for the runs of a search."""
+    is_counterexample: bool = False
+    """Whether `verify` chooses each step, in place of the experiment's load and faults."""
 
     def again(self) -> "Plan":
         """Return a plan for a repetition. The workload remembers a run, such as its locks, so each needs a new one."""
@@ -124,9 +126,10 @@ class Plan:
             ignored_changes=tuple(experiment.expect.ignore),
             accepted_findings=tuple(experiment.expect.accept),
             promises=experiment.expect.promises,
-            is_closed_loop=experiment.is_closed_loop,
-            client_kind=experiment.client_kind,
-            is_scripted=bool(workload.script),
+            is_closed_loop=experiment.is_closed_loop and not self.is_counterexample,
+            client_kind="" if self.is_counterexample else experiment.client_kind,
+            is_scripted=bool(workload.script) or self.is_counterexample,
+            is_counterexample=self.is_counterexample,
             load_keys=tuple(key for key in ("stages", "retries") if getattr(workload, key)),
             is_simulated=is_simulated,
             extra_recovery_s=subject.extra_recovery_s,

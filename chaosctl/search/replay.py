@@ -11,6 +11,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+import msgspec
+
 from chaosctl.analysis.history.files.folder import (
     EVENTS_FILE,
     FAULTS_FILE,
@@ -18,13 +20,17 @@ from chaosctl.analysis.history.files.folder import (
     MESSAGES_FILE,
     METRICS_FILE,
     RUN_FILE,
+    STEPS_FILE,
 )
 from chaosctl.analysis.history.files.log_files import read_lines
+from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.recorded import recorded_experiment
+from chaosctl.search.verify.counterexample import write_run
+from chaosctl.search.verify.scope import Scope
 from chaosctl.support.errors import BadInput
 
 COMPARED_FILES = (FAULTS_FILE, EVENTS_FILE, MESSAGES_FILE, HISTORY_FILE, METRICS_FILE)
@@ -66,8 +72,10 @@ def replay(folder: Path) -> Replay:
 
     plan = make_plan(experiment, int(metadata["seed"]))
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
-        replay_folder = run_in_simulation(plan, Path(results)).folder
-        assert replay_folder is not None, "a run into a folder has one"
+        if run.recording.info.is_counterexample:
+            replay_folder, _ = write_run(Scope(plan), plan.seed, _read_steps(folder, plan.subject.nodes), Path(results))
+        else:
+            replay_folder = run_in_simulation(plan, Path(results)).without_rows().folder
         by_file = (_first_divergence(name, folder, replay_folder) for name in COMPARED_FILES)
         divergences = [divergence for divergence in by_file if divergence is not None]
         if not divergences:
@@ -75,6 +83,17 @@ def replay(folder: Path) -> Replay:
         # One difference causes more in other files, so the earliest in simulated time is closest to the cause.
         earliest = min(divergences, key=lambda divergence: divergence.time_ns)
         return Replay(earliest, _possible_causes(metadata, json.loads((replay_folder / RUN_FILE).read_bytes())))
+
+
+def _read_steps(folder: Path, nodes: tuple[str, ...]) -> list[Step]:
+    """Return the steps of a counterexample. Raises BadInput if their file is missing or damaged."""
+    try:
+        steps = msgspec.json.decode((folder / STEPS_FILE).read_bytes(), type=list[Step])
+    except (OSError, msgspec.DecodeError) as error:
+        raise BadInput(f"{folder / STEPS_FILE}: cannot be read: {error}") from error
+    if any(step.node not in nodes or step.nth < 0 for step in steps):
+        raise BadInput(f"{folder / STEPS_FILE}: has a step that does not fit the experiment.")
+    return steps
 
 
 def _first_divergence(name: str, recorded: Path, replayed: Path) -> Divergence | None:

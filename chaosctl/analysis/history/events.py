@@ -82,6 +82,11 @@ def event_rows(recording: Recording, names: Iterable[EventName]) -> Iterator[Eve
     return _index(recording).rows(names)
 
 
+def names_read(recording: Recording) -> set[EventName]:
+    """Return the names that anybody has asked for. The set grows with each further question."""
+    return _index(recording).names_read
+
+
 @cached_per_recording
 def last_event_ns(recording: Recording) -> int:
     """Return the time of the last event, or 0 if there is none."""
@@ -139,6 +144,7 @@ class _EventIndex:
     def __init__(self, rows: Iterable[EventRow]) -> None:
         # A key equals an `EventName`. A plain tuple is faster to build for millions of rows.
         self._by_name: defaultdict[tuple[str, bool], _CompressedRows] = defaultdict(_CompressedRows)
+        self.names_read: set[EventName] = set()
         seen_events = SeenEvents()
         for position, row in enumerate(rows):
             if row.id:  # Without an ID, a repeat cannot be recognised.
@@ -150,7 +156,9 @@ class _EventIndex:
 
     def rows(self, names: Iterable[EventName]) -> Iterator[EventRow]:
         """Yield the rows that have one of these names, in the order of the log."""
-        selected = [self._by_name[name] for name in set(names) if name in self._by_name]
+        wanted = set(names)
+        self.names_read |= wanted
+        selected = [self._by_name[name] for name in wanted if name in self._by_name]
         for _position, row in heapq.merge(*selected):
             yield row
 

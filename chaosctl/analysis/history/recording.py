@@ -141,6 +141,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     # What may delay a correct system.
     is_simulated: bool = False
     """Whether the run was simulated, so that a busy machine cannot have delayed it."""
+    is_counterexample: bool = False
+    """Whether `verify` chose each step. Such a run has made-up times, and stops before the system has come to rest."""
     settle_needed_ns: int = 0
     """How long the clients must be silent (`settle`) for the last write to reach all replicas; 0 if unknown."""
     recovery: float = 0.0

@@ -9,16 +9,17 @@ and is as expected if every check that it names in `expect.violates` has failed.
 The verdict comes with one sentence that explains it, and with a remark if a busy machine disturbed the run.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import load_check
+from chaosctl.analysis.checks.check import Check, Timing, timing_of
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.measurements import RunMetrics
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
 from chaosctl.analysis.verdict.blame import with_blamed_fault
 from chaosctl.analysis.verdict.coverage import coverage_gaps
@@ -41,10 +42,13 @@ def judge(
 
     Checks that `expect` names are judged whether `check_names` has them or not.
     """
-    checks = _judge_checks(recording, expect, check_names)
-    thresholds = judge_thresholds(expect.thresholds, metrics, recording)
+    if recording.info.is_counterexample:
+        checks, thresholds, gaps = _judge_counterexample(recording, expect, check_names), [], []
+    else:
+        checks = _judge_checks(recording, expect, check_names)
+        thresholds = judge_thresholds(expect.thresholds, metrics, recording)
+        gaps = coverage_gaps(recording, is_drawn=expect.drawn_faults)
     # A doubt is a reason why the run may have tested nothing.
-    gaps = coverage_gaps(recording, is_drawn=expect.drawn_faults)
     doubts = [_Reason(gap.text, gap.disturbance, gap.cause) for gap in gaps]
     if not checks and not thresholds:
         text = "Nothing was checked. Name checks or thresholds in [expect]."
@@ -110,8 +114,34 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
     return {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
 
 
+def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
+    """Return the checks that can find a violation in the beginning of a run whose times are made up."""
+    names = dict.fromkeys([*check_names, *([] if info.tolerates_exits else ["no-exceptions"])])
+    return [name for name in names if timing_of(load_check(name)) in (Timing.NODE_ORDER, Timing.GLOBAL_ORDER)]
+
+
+def _judge_counterexample(
+    recording: Recording, expect: ExpectTable, check_names: Sequence[str]
+) -> dict[str, CheckResult]:
+    """Return the violated checks, and those that should be. That any other passes in so few steps means nothing."""
+    checks = dict.fromkeys(expect.violates, untested("The search found no run that violates it as well."))
+    for name in checks_of_prefix(check_names, recording.info):
+        result = run_check(name, load_check(name), recording)
+        if result.result is Verdict.FAIL and not result.overdue:
+            checks[name] = result
+    return checks
+
+
 def _judge_without_time_advice(name: str, recording: Recording, model: Model | None = None) -> CheckResult:
-    check = load_check(name, model)
+    result = run_check(name, load_check(name, model), recording)
+    # If the check misses something that may still happen, it fails only if the system had enough time.
+    return with_blamed_fault(replace(decide_overdue(result, recording), rank=result.rank), recording)
+
+
+def run_check(
+    name: str, check: Check, recording: Recording, on_misfit: Callable[[str], object] = lambda _why: None
+) -> CheckResult:
+    """Return what a check itself says, with its rank. `on_misfit` is told if it could not read the recording."""
     for need in check.needs:
         if unknown := need.unmet_in(recording):
             return unknown
@@ -122,12 +152,9 @@ def _judge_without_time_advice(name: str, recording: Recording, model: Model | N
             raise  # The user wrote this check, and needs to see its error.
         # Nodes can report anything. A built-in check that cannot read their output has no result.
         why = f"This check does not fit what was recorded ({type(error).__name__}: {error})."
+        on_misfit(why)
         return not_applicable(recording, why)
-
-    # If the check misses something that may still happen, it fails only if the system had enough time.
-    result = decide_overdue(result, recording)
-    result = replace(result, rank=getattr(check, "rank", Rank.PROTOCOL))
-    return with_blamed_fault(result, recording)
+    return replace(result, rank=getattr(check, "rank", Rank.PROTOCOL))
 
 
 def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:

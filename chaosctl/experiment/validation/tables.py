@@ -23,7 +23,7 @@ NODE_NAME_SYNTAX = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
 def check_top_level(scope: Scope) -> None:
-    """Check the name, the duration, the client timeout and the highlighted metrics."""
+    """Check the name, the duration, the client timeout, the highlighted metrics and the messages in `[verify]`."""
     experiment = scope.experiment
     diagnostics = scope.diagnostics
     if experiment.name is not None and experiment.name != safe_name(experiment.name):  # It names a folder.
@@ -38,6 +38,8 @@ def check_top_level(scope: Scope) -> None:
     for index, metric in enumerate(experiment.highlight or []):
         if metric not in metrics:
             diagnostics.add(("highlight", index), unknown_name_text("metric", metric, sorted(metrics)))
+    for index, message in enumerate(experiment.verify.lost if experiment.verify else []):
+        scope.check_message(message, ("verify", "lost", index))
 
 
 def check_system(scope: Scope) -> None:

@@ -56,7 +56,9 @@ def run_simulated(
 
     runner = Stepper(lambda timer: clock.call_at(clock.now_ns + to_ns(timer.seconds), timer.fire))
     runner.spawn(copy_context(), run_main)
-    with GUARD, stop_busy_loops(clock, is_interrupted), suppress(BusyLoop), closing(simulation), closing(runner):
+    # `steps` restarts at 0 when time advances, so the watchdog needs both.
+    watchdog = stop_busy_loops(lambda: (clock.now_ns, clock.steps), clock.end_by_limit, is_interrupted)
+    with GUARD, watchdog, suppress(BusyLoop), closing(simulation), closing(runner):
         clock.run(runner)
     if clock.limit is not None:
         raise clock.limit

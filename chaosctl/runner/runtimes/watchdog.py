@@ -11,7 +11,6 @@ from contextlib import contextmanager
 from types import FrameType
 
 from chaosctl.runner.runtimes.guard import current_node
-from chaosctl.runner.runtimes.virtual_clock import VirtualClock
 
 CHECK_INTERVAL_S = 1.0
 """CPU time between two checks."""
@@ -25,8 +24,12 @@ class BusyLoop(BaseException):
 
 
 @contextmanager
-def stop_busy_loops(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator[None]:
+def stop_busy_loops(
+    get_position: Callable[[], object], end: Callable[[str], None], is_interrupted: Callable[[], bool]
+) -> Iterator[None]:
     """End the simulation if a node computes for `MAX_BUSY_S` without awaiting.
+
+    `get_position` returns something that each step changes. `end` gets the reason, before BusyLoop is raised.
 
     Once `is_interrupted` returns True, as after Ctrl-C, the limit drops to one check. The watchdog uses a signal, so it
     does nothing outside of the main thread, or on Windows.
@@ -36,19 +39,19 @@ def stop_busy_loops(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> 
         return
 
     interval_s = min(CHECK_INTERVAL_S, MAX_BUSY_S)
-    last_position: tuple[int, int] | None = None
+    last_position: object = None
     stuck_s = 0.0
 
     def on_alarm(_signal: int, _frame: FrameType | None) -> None:
         nonlocal last_position, stuck_s
-        position = (clock.now_ns, clock.steps)  # `steps` restarts at 0 when time advances, so we need both.
+        position = get_position()
         stuck_s = stuck_s + interval_s if position == last_position else 0.0
         last_position = position
 
         limit_s = interval_s if is_interrupted() else MAX_BUSY_S
         node = current_node.get()  # The handler runs in the context of the interrupted task. None if that is no node.
         if stuck_s >= limit_s and node is not None:
-            clock.end_by_limit(f"{node} computed for {stuck_s:g} s of CPU time and never waited")
+            end(f"{node} computed for {stuck_s:g} s of CPU time and never waited")
             raise BusyLoop
 
     previous_handler = signal.signal(signal.SIGVTALRM, on_alarm)

@@ -1,4 +1,4 @@
-"""The JSON documents of `sweep`, `explore`, `compare` and `shrink`, and the comparison with a baseline.
+"""The JSON documents of `sweep`, `explore`, `verify`, `compare` and `shrink`, and the comparison with a baseline.
 
 These commands run an experiment many times. A *worker* is a process that does some of the runs.
 `explore` of an application makes a single run, and has its document in exploration.py.
@@ -14,7 +14,7 @@ These fields mean the same in every document:
 """
 
 from collections.abc import Iterable
-from typing import Any, NotRequired, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 import msgspec
 
@@ -159,6 +159,77 @@ class ExploreDocument(TypedDict):
     cpu_s: float
     counterexamples: list[FailedSchedule]
     sites: list[SiteCount]
+
+
+# verify: every order of events within some bounds.
+
+
+class Step(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One input of one node in a counterexample. steps.json lists them."""
+
+    node: str
+    kind: Literal["message", "timer", "sync", "crash"]
+    """A message arrives, a timer fires, a slow sync ends, or the node crashes and restarts."""
+    name: str = ""
+    """The type of the message, or the function that waits for the timer."""
+    sender: str = ""
+    body: str = ""
+    """The message as JSON, without its IDs."""
+    nth: int = 0
+    """Which of several equal messages or timers it is, from 0."""
+    syncs: int | None = None
+    """If a sync is still going on after this step, how many have finished before it."""
+
+
+class FinishedBounds(TypedDict):
+    """Bounds within which every run was checked, as `[verify]` names them, and the states that this took."""
+
+    operations: int
+    timers: int
+    crashes: int
+    duplicates: int
+    slow_syncs: int
+    states: int
+
+
+class Violation(TypedDict):
+    """The shortest violation that `verify` has found. `run` is its folder."""
+
+    violates: list[str]
+    why: str
+    steps: list[Step]
+    run: str
+
+
+class VerifyDocument(TypedDict):
+    """The output of `verify --json`."""
+
+    schema: int
+    experiment: str
+    system: str
+    verdict: str
+    why: str
+    expected: str
+    as_expected: bool
+    exit_code: int
+    is_interrupted: bool
+    is_memory_full: bool
+    """Whether `--memory` ended the exhaustive search."""
+    counterexample: Violation | None
+    finished: list[FinishedBounds]
+    """The largest bounds without a violation, for each number of operations. Those are the first ones of `script`."""
+    script: list[str]
+    states: int
+    """Of all exhaustive searches, finished or not."""
+    walks: int
+    """The number of random runs. They use the whole script, and go beyond `finished` unless the file names bounds."""
+    compared: list[str]
+    """The checks that compared something within the finished bounds."""
+    undecided: dict[str, str]
+    """Why each other check could not decide."""
+    held_fixed: list[str]
+    """A sentence for each thing that the exhaustive search did not vary."""
+    wall_s: float
 
 
 # compare: variants side by side, one column each.

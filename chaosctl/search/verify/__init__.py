@@ -1,0 +1,252 @@
+"""`chaosctl verify`: a bounded model checker that runs the same code of a pattern as real processes do.
+
+    scope.py            the nodes, a small script for the clients, and the bounds
+    machine.py          one node, which moves only when it gets an input
+    model.py            each node as a state machine, whose states `fingerprint.py` tells apart
+    exhaustive.py       every run of those state machines within the bounds. Start here.
+    walks.py            random runs, which go deeper and prove nothing
+    observations.py     the recording of a run, and what the checks say about it
+    live.py             the same steps on nodes from which nothing is left out
+    counterexample.py   a violation, shortened and written as an ordinary run
+    document.py         the verdict, and what it does not cover
+
+This module lets the searches take turns. A turn is an amount of work and not of time, so a faster machine finds the
+same things in the same order.
+"""
+
+import time
+from collections import Counter, deque
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from itertools import count, islice
+from typing import Literal, NamedTuple
+
+import psutil
+
+from chaosctl.node.seeds import random_stream
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.runtimes.guard import GUARD
+from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
+from chaosctl.search.verify.counterexample import JudgedRun, judged_run, shrinking, steps_of
+from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Path, Work
+from chaosctl.search.verify.fingerprint import SharedVariables
+from chaosctl.search.verify.live import LiveRun
+from chaosctl.search.verify.model import Model
+from chaosctl.search.verify.observations import Judge
+from chaosctl.search.verify.scope import Bounds, CannotVerify, Scope
+from chaosctl.search.verify.walks import RandomWalk
+from chaosctl.support import garbage_collector
+
+TURNS_PER_ROUND = 100
+"""What one exhaustive search gets at a time. The walks get as much, or a fifth of it if the file names its bounds."""
+
+FIRST_WALKS = 50
+"""They come before the exhaustive search, which then knows most of the events that the checks read."""
+
+MAX_EXHAUSTIVE_OPERATIONS = 3
+"""Of a workload's own script. Each number of operations has its own growing bounds, which share the time."""
+
+AUDITS_PER_NODE = 10
+SEEDS_TO_CONFIRM = 30
+"""The model has fixed the random draws. Live nodes get this many seeds to draw numbers that lead the same way."""
+
+MAX_UNCONFIRMED = 10
+MAX_COUNTEREXAMPLES = 4
+ROUNDS_FOR_A_SHORTER_ONE = 30
+"""After its first counterexample, the search goes on for this long, and each of its two parts may offer that many."""
+
+SHRINK_OVERTIME_S = 10.0
+
+End = Literal["bounds", "violation", "doubt", "time", "interrupt"]
+
+
+class Finished(NamedTuple):
+    """An exhaustive search that ended without a violation, and whose model has passed the audit."""
+
+    operations: int
+    bounds: Bounds
+    states: int
+    compared: frozenset[str]
+
+
+class Verification:
+    """The search of one experiment. Its attributes tell at any time what is known. Raises BadInput as `Scope` does."""
+
+    def __init__(self, plan: Plan) -> None:
+        plan.experiment.code.activate()
+        self.scope = Scope(plan)
+        self.judge = Judge(self.scope)
+        self.model = Model(self.scope)
+        self.finished: dict[int, Finished] = {}
+        """The largest bounds that are finished, by the number of operations."""
+        self.counterexample: JudgedRun | None = None
+        self.doubt = ""
+        """Why the exhaustive search cannot be trusted for this pattern."""
+        self.walk_count = 0
+        self.compared_in_walks: set[str] = set()
+        self.is_memory_full = False
+        self.end: End = "bounds"
+        self.wall_s = 0.0
+
+        self._wanted = self.judge.checks.keys() & plan.experiment.expect.violates
+        self._play = partial(judged_run, self.scope, self.judge)
+        self._memo = Memo(self.model, self.judge)
+        self._shared_variables = SharedVariables(self.scope)
+        self._random = random_stream(plan.seed, "verify")
+        self._exhaustive_work: deque[Work[None]] = deque()
+        self._searches: dict[int, ExhaustiveSearch] = {}
+        self._earlier_state_count = 0
+        self._offers: Counter[tuple[str, int]] = Counter()
+        self._unconfirmed_count = 0
+        self._deadline = 0.0
+
+    @property
+    def state_count(self) -> int:
+        """The states that all exhaustive searches have visited, finished or not."""
+        return self._earlier_state_count + sum(search.state_count for search in self._searches.values())
+
+    def run(self, seconds: float, max_bytes: int, on_progress: Callable[[], None] = lambda: None) -> None:
+        """Search until there is a verdict, the time is over, or KeyboardInterrupt is raised. Raises RunError."""
+        started = time.monotonic()
+        self._deadline = started + seconds
+        garbage_collector.set_threshold(garbage_collector.SEARCH_THRESHOLD)
+        try:
+            with (
+                GUARD,
+                stop_busy_loops(lambda: self.scope.input_count, self._give_up, lambda: False),
+                suppress(BusyLoop),
+            ):
+                self.end = self._take_turns(max_bytes, on_progress)
+        except CannotVerify as error:
+            self._give_up(str(error))
+        except KeyboardInterrupt:
+            self.end = "interrupt"
+        finally:
+            self.model.close()
+            self.wall_s = time.monotonic() - started
+
+    def _give_up(self, why: str) -> None:
+        self.doubt, self.end = f"{why.removesuffix('.')}.", "doubt"
+
+    def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> End:
+        scope = self.scope
+        walks = self._walk()
+        self._exhaustive_work.append(
+            self._grow(len(scope.requests) if scope.is_script_fixed else min(1, len(scope.requests)))
+        )
+        process = psutil.Process()
+        rounds_left = ROUNDS_FOR_A_SHORTER_ONE
+        while time.monotonic() < self._deadline:
+            _advance(walks, TURNS_PER_ROUND // 5 if scope.has_named_bounds else TURNS_PER_ROUND)
+            if self._exhaustive_work and (self.walk_count >= FIRST_WALKS or self.counterexample):
+                self._advance_exhaustive_search()
+            if self._exhaustive_work and process.memory_info().rss > max_bytes:
+                self.is_memory_full = True
+                self._exhaustive_work.clear()
+            on_progress()
+
+            if self.counterexample is not None and self._wanted <= self.counterexample.violated:
+                rounds_left -= 1
+                if not rounds_left or not self._exhaustive_work:
+                    return "violation"
+            elif not self._exhaustive_work and scope.has_named_bounds:
+                return "bounds"
+        return "time"
+
+    # The exhaustive search.
+
+    def _advance_exhaustive_search(self) -> None:
+        work = self._exhaustive_work.popleft()
+        try:
+            if _advance(work, TURNS_PER_ROUND):
+                self._exhaustive_work.append(work)
+        except CannotVerify as error:  # The walks need no model, so they may still find a violation.
+            self._shared_variables.require_unchanged()
+            self.doubt = str(error)
+            self._exhaustive_work.clear()
+
+    def _grow(self, operations: int) -> Work[None]:
+        """Search with larger and larger bounds. Once they allow a timer, begin the same with one more operation."""
+        for bounds in self.scope.limits.growing():
+            search = yield from self._search(operations, bounds)
+            for node in self.scope.nodes * AUDITS_PER_NODE:
+                self.model.audit(node, self._random)
+                yield
+            self._shared_variables.require_unchanged()
+            if not search.violated:
+                self.finished[operations] = Finished(operations, bounds, search.state_count, frozenset(search.passed))
+            if bounds == Bounds(timers=1) and operations < min(len(self.scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
+                self._exhaustive_work.append(self._grow(operations + 1))
+
+    def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:
+        """Return a search that has ended. It starts again whenever a check asks for a further kind of event."""
+        while True:
+            if self._memo.is_stale:
+                self._memo = Memo(self.model, self.judge)
+            if operations in self._searches:
+                self._earlier_state_count += self._searches[operations].state_count
+            search = self._searches[operations] = ExhaustiveSearch(self._memo, operations, bounds)
+            if (yield from search.run(self._confirm)):
+                return search
+
+    def _confirm(self, violated: frozenset[str], find_path: Work[Path]) -> Work[None]:
+        """Repeat a violation of the model on live nodes. If that fails too often, raise CannotVerify."""
+        if not self._is_of_interest(violated, "model"):
+            return
+        steps = steps_of(self.model, (yield from find_path))
+        for seed in range(SEEDS_TO_CONFIRM if self.model.draws_numbers else 1):
+            run = self._play(seed, steps)
+            if run.violated & violated:
+                self._offer(run, "model", violated)
+                return
+            yield
+        self.doubt = (
+            f"The search violated {', '.join(sorted(violated))}, but live nodes did not when they took the same steps. "
+            "They have one clock and real random numbers, so the protocol may rely on those, as a lease does. "
+            "Test it with `chaosctl sweep --swarm`."
+        )
+        self._unconfirmed_count += 1
+        if self._unconfirmed_count == MAX_UNCONFIRMED:
+            raise CannotVerify(self.doubt)
+
+    # The random walks.
+
+    def _walk(self) -> Work[None]:
+        for number in count():
+            run = LiveRun(self.scope, self._random.getrandbits(16))
+            yield from RandomWalk(run, self._random).walk()
+            violated, passed = self.judge.judge(run.log.finish(), has_messages=True)
+            self.walk_count += 1
+            self.compared_in_walks |= passed
+            if number < FIRST_WALKS:
+                self._shared_variables.require_unchanged()
+            if violated and self._is_of_interest(violated, "walk"):
+                self._offer(JudgedRun(run.seed, run.steps, violated), "walk", violated)
+            yield
+
+    # The counterexample. The best one violates most of the checks in `expect.violates`, and then is the shortest.
+
+    def _score(self, violated: frozenset[str]) -> int:
+        return len(self._wanted & violated) + bool(violated)
+
+    def _is_of_interest(self, violated: frozenset[str], source: str) -> bool:
+        score = self._score(violated)
+        best_score = self._score(self.counterexample.violated) if self.counterexample else 0
+        return score >= best_score and self._offers[source, score] < MAX_COUNTEREXAMPLES
+
+    def _offer(self, found: JudgedRun, source: str, suspected: frozenset[str]) -> None:
+        """Shorten a counterexample, and keep it if it is the best so far."""
+        self._shared_variables.require_unchanged()
+        self._offers[source, self._score(suspected)] += 1
+        score = self._score(found.violated)
+        for run in shrinking(found, self._play, lambda attempt: self._score(attempt.violated) >= score):
+            rivals = [self.counterexample or run, run]
+            self.counterexample = min(rivals, key=lambda each: (-self._score(each.violated), each.size))
+            if time.monotonic() > self._deadline + SHRINK_OVERTIME_S:
+                return
+
+
+def _advance(work: Work[None], turns: int) -> bool:
+    """Give some work its turns, and return whether more of it may be left."""
+    return len(list(islice(work, turns))) == turns

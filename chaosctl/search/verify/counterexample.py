@@ -1,0 +1,131 @@
+"""Makes an ordinary run out of a violation: repeats it on live nodes, shortens it, and writes its folder."""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.folder import STEPS_FILE, write_json
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.analysis.verdict import decide
+from chaosctl.runner.cluster.router import decode_envelope
+from chaosctl.runner.recording.run_folder import RunFolder
+from chaosctl.runner.result import RunStatus
+from chaosctl.search.verify import exhaustive
+from chaosctl.search.verify.live import LiveRun, delivery_of
+from chaosctl.search.verify.model import FIRST_TIMER, RESTART, SYNC, Model
+from chaosctl.search.verify.observations import Judge
+from chaosctl.search.verify.scope import Scope
+
+MAX_STEPS_FOR_PAIRS = 30
+"""Leaving out each pair of steps takes a number of runs that grows with the square of the length."""
+
+
+class JudgedRun(NamedTuple):
+    """A run on live nodes. It is a counterexample if it has violated a check."""
+
+    seed: int
+    steps: list[Step]
+    violated: frozenset[str]
+
+    @property
+    def size(self) -> tuple[int, int]:
+        """The number of steps, and then that of the unfinished syncs."""
+        return len(self.steps), sum(step.syncs is not None for step in self.steps)
+
+
+def judged_run(scope: Scope, judge: Judge, seed: int, steps: Sequence[Step]) -> JudgedRun:
+    run = LiveRun(scope, seed)
+    judgement = judge.judge(run.play(steps), has_messages=True)
+    return JudgedRun(seed, run.steps, judgement.violated)
+
+
+def steps_of(model: Model, path: exhaustive.Path) -> list[Step]:
+    """Return the steps with which live nodes follow a path through the model."""
+    copies: Counter[Step] = Counter()
+    deliveries: defaultdict[int, list[Step]] = defaultdict(list)  # Equal messages are only one in the model.
+    arrivals: Counter[int] = Counter()
+
+    def note_sent(messages: Sequence[int]) -> None:
+        for number in messages:
+            deliveries[number].append(delivery_of(decode_envelope(model.lines[number]), copies))
+
+    note_sent(range(len(model.scope.requests)))
+    steps: list[Step] = []
+    for first_state, inputs in path:
+        state = first_state
+        for position, taken in enumerate(inputs):
+            syncs = 0
+            if taken >= 0:
+                arrivals[taken] += 1
+                step = deliveries[taken][: arrivals[taken]][-1]
+            elif taken == RESTART:
+                step = Step(state.node, "crash")
+            elif taken == SYNC and position == 0:
+                step = Step(state.node, "sync")
+            elif taken == SYNC:
+                step = steps.pop()
+                syncs = (step.syncs or 0) + 1
+            else:
+                *earlier, function = state.timers[: FIRST_TIMER - taken + 1]
+                step = Step(state.node, "timer", function, nth=earlier.count(function))
+            steps.append(msgspec.structs.replace(step, syncs=syncs))
+            state, messages, _ = state.reactions[taken]
+            note_sent(messages)
+    return steps[len(model.scope.nodes) :]  # A live run begins with nodes that have started.
+
+
+def shrinking(
+    run: JudgedRun, play: Callable[[int, list[Step]], JudgedRun], is_as_bad: Callable[[JudgedRun], bool]
+) -> Iterator[JudgedRun]:
+    """Yield the smallest counterexample so far after each attempt, until no step and no pair of steps can be left out."""
+    size_before = None
+    while run.size != size_before:
+        size_before = run.size
+        length = len(run.steps)
+        while length := length // 2:
+            for start in reversed(range(0, len(run.steps), length)):
+                attempt = play(run.seed, run.steps[:start] + run.steps[start + length :])
+                run = attempt if is_as_bad(attempt) else run
+                yield run
+        if run.size != size_before:
+            continue
+        for steps in _finer_changes(run.steps):
+            attempt = play(run.seed, steps)
+            if is_as_bad(attempt) and attempt.size < run.size:
+                run = attempt
+                break
+            yield run
+    yield run
+
+
+def write_run(scope: Scope, seed: int, steps: Sequence[Step], results: Path) -> tuple[Path, VerdictDocument]:
+    """Record these steps as a run below `results`. It has no metrics, because its times are made up."""
+    plan = replace(scope.plan, seed=seed)
+    folder = RunFolder.create(plan, results, "simulation")
+    recorder = Recorder.to_folder(folder.path)
+    with folder.saving_on_error(recorder, RunStatus()):
+        run = LiveRun(scope, seed, recorder)
+        recording = run.play(steps)
+        recorder.close()
+        write_json(folder.path / STEPS_FILE, run.steps)
+        folder.write_status(RunStatus(recording.info.load_end_ns, recording.info.end_ns, complete=True))
+        verdict = decide.judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics())
+        folder.write_findings(RunMetrics(), verdict, is_instance=False)
+    return folder.path, verdict
+
+
+def _finer_changes(steps: list[Step]) -> Iterator[list[Step]]:
+    for number, step in enumerate(steps):
+        if step.syncs is not None:
+            yield [*steps[:number], msgspec.structs.replace(step, syncs=None), *steps[number + 1 :]]
+    if len(steps) <= MAX_STEPS_FOR_PAIRS:
+        for second in range(len(steps)):
+            for first in range(second):
+                yield steps[:first] + steps[first + 1 : second] + steps[second + 1 :]

@@ -1,0 +1,150 @@
+"""The verdict of `verify`, with all that a reader needs to know how far it holds."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import cast
+
+from chaosctl.analysis.checks import load_check
+from chaosctl.analysis.checks.check import Timing, timing_of
+from chaosctl.analysis.checks.evidence import value_text
+from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
+from chaosctl.analysis.history.files.search_documents import FinishedBounds, VerifyDocument, Violation
+from chaosctl.analysis.verdict.decide import exit_code_for
+from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.search.verify import Verification
+from chaosctl.search.verify.counterexample import JudgedRun, write_run
+from chaosctl.search.verify.scope import ClientRequest, Scope
+from chaosctl.support.errors import ExitCode
+
+WHY_LEFT_OUT = {Timing.TRUE_TIMES: "needs true times", Timing.END_OF_RUN: "needs a run that has come to rest"}
+
+
+def conclude(search: Verification, results: Path) -> VerifyDocument:
+    """Return the result of a search that has ended, and write its counterexample as a run below `results`."""
+    scope = search.scope
+    experiment = scope.plan.experiment
+    expected = Verdict(experiment.expect.verdict)
+    finished = [] if search.doubt else list(search.finished.values())
+    compared = [name for name in search.judge.checks if any(name in each.compared for each in finished)]
+
+    violation = None
+    if (found := search.counterexample) is None:
+        why_unknown = _why_nothing_is_shown(search, compared)
+        verdict, why = Verdict.PASS, "No violation within these bounds."
+        exit_code = exit_code_for(verdict, expected)
+    else:
+        folder, run_verdict = write_run(scope, found.seed, found.steps, results)
+        violation = Violation(violates=sorted(found.violated), why=run_verdict.why, steps=found.steps, run=str(folder))
+        verdict, why, exit_code = Verdict.FAIL, run_verdict.why, ExitCode(run_verdict.exit_code)
+        why_unknown = _why_not_blamed(scope, found)
+        if run_verdict.verdict is not Verdict.FAIL:
+            why_unknown = (
+                "A violation did not happen again. To find the cause, run `chaosctl sweep --check-determinism`."
+            )
+    if why_unknown:
+        verdict, why, exit_code = Verdict.UNKNOWN, why_unknown, exit_code_for(Verdict.UNKNOWN, expected)
+
+    is_interrupted = search.end == "interrupt"
+    return VerifyDocument(
+        schema=SCHEMA_VERSION,
+        experiment=experiment.name,
+        system=experiment.system.subject,
+        verdict=verdict.value,
+        why=why,
+        expected=expected.value,
+        as_expected=exit_code is ExitCode.PASSED,
+        exit_code=int(ExitCode.INTERRUPTED if is_interrupted else exit_code),
+        is_interrupted=is_interrupted,
+        is_memory_full=search.is_memory_full,
+        counterexample=violation,
+        finished=[
+            cast("FinishedBounds", {"operations": each.operations, **each.bounds._asdict(), "states": each.states})
+            for each in finished
+        ],
+        script=[_request_text(request) for request in scope.requests.values()],
+        states=search.state_count,
+        walks=search.walk_count,
+        compared=compared,
+        undecided={
+            name: _why_undecided(search, name)
+            for name in scope.plan.subject.check_names
+            if name not in compared and not (found and name in found.violated)
+        },
+        held_fixed=list(_held_fixed(search)),
+        wall_s=search.wall_s,
+    )
+
+
+def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:
+    """Return why a search without a violation is no pass, or "" if it is one."""
+    scope = search.scope
+    if search.doubt:
+        return search.doubt
+    for name, why in search.judge.misfits.items():
+        return f"{name}: {why}"
+
+    limit = "--memory" if search.is_memory_full else "--time"
+    cause = "It was interrupted." if search.end == "interrupt" else f"Raise {limit}, or use fewer nodes or operations."
+    if not search.finished:
+        return f"The search did not finish even the smallest bounds. {cause}"
+    if scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):
+        return f"The search did not finish the bounds in [verify]. {cause}"
+
+    # The checks that every pattern gets pass whenever nothing happens.
+    expect = scope.plan.experiment.expect
+    if not {*scope.pattern.checks, *expect.checks, *expect.violates}.intersection(compared):
+        return "No check of the pattern compared anything within the finished bounds, so they show nothing."
+    for name in expect.violates:
+        if name not in compared:
+            return f"{name} should fail, but it {_why_undecided(search, name)}."
+    return ""
+
+
+def _why_not_blamed(scope: Scope, found: JudgedRun) -> str:
+    """Return why a counterexample may be outside of what the pattern promises, or "" if it is within that.
+
+    Late messages explain any order of deliveries, and paused nodes any order of timers.
+    """
+    has_timers = any(step.kind == "timer" for step in found.steps)
+    for fault in ("delay", "pause") if has_timers else ("delay",):
+        if fault not in scope.pattern.tolerates:
+            return (
+                f"A run violates {', '.join(sorted(found.violated))}, but its messages and timers may be late, and the "
+                f'pattern does not claim to tolerate "{fault}". If it should, add that to `tolerates`.'
+            )
+    return ""
+
+
+def _why_undecided(search: Verification, name: str) -> str:
+    if name not in search.judge.checks:
+        return WHY_LEFT_OUT[timing_of(load_check(name))]
+    if name not in search.compared_in_walks:
+        return "had nothing to compare"
+    if name in search.judge.message_readers:
+        return "needs the message log, which only the random runs have"
+    return "had something to compare only in the random runs"
+
+
+def _held_fixed(search: Verification) -> Iterator[str]:
+    scope = search.scope
+    if search.model.draws_numbers:
+        yield "Each random draw had one value."
+    if search.model.reads_clock:
+        yield "A node's clock moved only when one of its timers fired."
+    if scope.table.lost:
+        yield f"These messages never arrived: {', '.join(scope.table.lost)}."
+    if not scope.has_named_bounds and "crash-all" not in scope.pattern.tolerates:
+        yield f'At most {scope.limits.crashes} of the nodes crashed, because `tolerates` lacks "crash-all".'
+    if scope.requests and "duplicate-request" not in scope.pattern.tolerates:
+        yield 'Each request of a client arrived once, because `tolerates` lacks "duplicate-request".'
+    if not scope.may_duplicate(scope.nodes[0]):
+        yield 'Of equal messages between two nodes only one arrived, because `tolerates` lacks "duplicate".'
+    yield "Tasks that wake together ran in one order, and each client took the first answer."
+    yield "No disk lost what it had synced, and no operator stepped in."
+    if scope.plan.experiment.faults or scope.plan.experiment.expect.thresholds:
+        yield "The faults and thresholds of the file were not used."
+
+
+def _request_text(request: ClientRequest) -> str:
+    value = "" if request.invocation.value is None else f" {value_text(request.invocation.value)}"
+    return f"{request.invocation.f}{value} at {request.node}"

@@ -1,0 +1,367 @@
+"""Visits every run of a `Model` within some bounds, and has each distinct one judged.
+
+As in Lamport's specification of Paxos, the network is the set of all messages that were ever sent. Each of them may
+arrive at any later time, or never, which covers loss, delay and reordering. A step of one node therefore never
+prevents a step of another, and three reductions follow from that. None of them loses anything that a check could read.
+
+1. A transition is *silent* if it sends nothing new, and no check reads of it, as when a proposer counts its first
+   promise. No other node can tell when it happened. So the search takes only *moves*: any silent transitions of one
+   node, followed by a visible one. This is a partial-order reduction.
+2. A node may make the same move in several ways, such as with the promises of n3 and n4, or with those of n4 and n5.
+   Nobody else can tell which, so one state of the search has a *set* of candidates for each node. Any choice of one
+   candidate per node is a state of the system. This is the subset construction of automata theory. A state is skipped
+   if another with the same messages and the same history has all its candidates.
+3. If a node can send something and remain as it is, as with a refusal, that is the only move taken from there. More
+   messages only allow more.
+
+Each move adds a message or an observation. So the search goes through the states by the number of those, and can forget
+each level when it is done (the sweep-line method). The first violation that it meets is among the smallest.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Generator, Iterator
+from typing import NamedTuple, TypeVar
+
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.search.verify.machine import check_sync_count
+from chaosctl.search.verify.model import FIRST_TIMER, RESTART, SYNC, Input, Model, NodeState
+from chaosctl.search.verify.observations import STEP_NS, Judge, Judgement, Observation, RunLog
+from chaosctl.search.verify.scope import Bounds
+
+T = TypeVar("T")
+
+Work = Generator[None, None, T]
+"""A computation that pauses about every millisecond, so that several can take turns and a deadline can end them."""
+
+CANDIDATES_PER_TURN = 100
+
+Cost = int
+"""An amount of each of the four `Bounds`, one in each byte, so that one operation adds or compares all four."""
+
+TIMER, CRASH, DUPLICATE, SLOW_SYNC = 1, 1 << 8, 1 << 16, 1 << 24
+_HIGH_BITS = 0x80808080
+
+
+def _fits(cost: Cost, budget: Cost) -> bool:
+    """Return whether no part of the cost exceeds that of the budget, in which case no byte borrows its high bit."""
+    return ((budget | _HIGH_BITS) - cost) & _HIGH_BITS == _HIGH_BITS
+
+
+class Transition(NamedTuple):
+    """An input with the syncs that follow it. It ends when the disk is idle, or in a sync that is slow."""
+
+    inputs: tuple[Input, ...]
+    message: int
+    """The bit of the message that arrives, or 0."""
+    after: NodeState
+    sent: int
+    observations: tuple[Observation, ...]
+    cost: Cost
+
+
+Candidate = tuple[NodeState, int, Cost]
+"""A state that a node may be in, the messages on which it has acted, and its *debt*.
+
+The debt is what the way there has cost beyond the cheapest way to make the same moves. It is paid with the next move.
+"""
+
+Effect = tuple[int, tuple[Observation, ...]]
+"""What others can see of a move: the new messages, and the observations."""
+
+
+class Move(NamedTuple):
+    effect: Effect
+    cost: Cost
+    candidates: frozenset[Candidate]
+
+
+class State(NamedTuple):
+    """A state of the search, with the move of one node that has led to it."""
+
+    sent: int
+    history: tuple[int, ...]
+    """A number for the observations of each node in order, and one for those whose order across nodes matters."""
+    candidates: tuple[frozenset[Candidate], ...]
+    budget: Cost
+    before: "State | None" = None
+    mover: int = 0
+    effect: Effect = (0, ())
+
+    def covers(self, other: "State") -> bool:
+        """Return whether this state can do all that another with the same messages and history can."""
+        return _fits(other.budget, self.budget) and all(map(frozenset.issuperset, self.candidates, other.candidates))
+
+
+Path = list[tuple[NodeState, tuple[Input, ...]]]
+"""The transitions of one run, each as the state of its node before, and the inputs."""
+
+_Links = dict[Candidate, tuple[Candidate, Transition] | None]
+"""How each candidate was reached; None for one that the node was in already."""
+
+
+class Memo:
+    """What searches with different bounds share. It is valid as long as the checks ask for no further kind of event."""
+
+    def __init__(self, model: Model, judge: Judge) -> None:
+        self.model = model
+        self.judge = judge
+        self.reads = judge.reads, judge.global_reads
+        self.judgements: dict[tuple[int, ...], Judgement] = {}
+        self._history_numbers: dict[tuple[int, int, Observation], int] = {}
+        self._transitions: dict[tuple[NodeState, Cost], tuple[int, list[Transition]]] = {}
+
+    @property
+    def is_stale(self) -> bool:
+        return self.reads != (self.judge.reads, self.judge.global_reads)
+
+    def extended(self, history: tuple[int, ...], node: int, observations: tuple[Observation, ...]) -> tuple[int, ...]:
+        """Return a `State.history` after these observations of a node."""
+        _, global_reads = self.reads
+        numbers = self._history_numbers
+        parts = list(history)
+        for observation in observations:
+            is_global = global_reads is not None and global_reads.includes(observation)
+            for part in (node, -1) if is_global else (node,):
+                parts[part] = numbers.setdefault((parts[part], node, observation), len(numbers) + 1)
+        return tuple(parts)
+
+    def transitions(self, state: NodeState, inbox: int, budget: Cost) -> Work[list[Transition]]:
+        """Return all that a node can do with these messages. The list may have more, for other messages or budgets."""
+        budget &= 0xFF * (CRASH + SLOW_SYNC)  # Only these two decide which code must run.
+        key = state, budget
+        if key not in self._transitions:
+            inputs = [FIRST_TIMER - number for number in range(len(state.timers))]
+            inputs += [SYNC] if state.is_syncing else []
+            inputs += [RESTART] if _fits(CRASH, budget) else []
+            self._transitions[key] = 0, [each for taken in inputs for each in self._with_effect(state, taken, budget)]
+            yield
+        while untried := inbox & ~self._transitions[key][0]:
+            number = (untried & -untried).bit_length() - 1
+            is_new = number not in state.reactions
+            tried, transitions = self._transitions[key]
+            self._transitions[key] = tried | 1 << number, [*transitions, *self._with_effect(state, number, budget)]
+            if is_new:
+                yield
+        return self._transitions[key][1]
+
+    def start_of(self, node: str) -> Transition:
+        return next(self._endings(Transition((), 0, self.model.unstarted[node], 0, (), 0), RESTART, budget=0))
+
+    def _with_effect(self, state: NodeState, taken: Input, budget: Cost) -> Iterator[Transition]:
+        """Yield the transitions that begin with an input, except for one that does nothing at all."""
+        nothing_yet = Transition((), 1 << taken if taken >= 0 else 0, state, 0, (), CRASH if taken == RESTART else 0)
+        for transition in self._endings(nothing_yet, taken, budget):
+            if transition.after is not state or transition.observations:
+                yield transition._replace(cost=transition.cost + TIMER) if taken <= FIRST_TIMER else transition
+            elif transition.sent or 0 <= taken < len(self.model.scope.requests):
+                yield transition
+
+    def _endings(self, so_far: Transition, taken: Input, budget: Cost) -> Iterator[Transition]:
+        """Apply an input. If that starts a sync, it may finish at once, be slow, or be cut off by a crash."""
+        check_sync_count(so_far.after.node, len(so_far.inputs))
+        after, messages, observations = self.model.react(so_far.after, taken)
+        reads, _ = self.reads
+        done = so_far._replace(
+            inputs=(*so_far.inputs, taken),
+            after=after,
+            sent=so_far.sent | sum({1 << number for number in messages}),
+            observations=(
+                *so_far.observations,
+                *(each for each in observations if each.kind == "crash" or reads.includes(each)),
+            ),
+        )
+        is_same_sync = so_far.after.is_syncing and taken not in (SYNC, RESTART)
+        if not after.is_syncing or is_same_sync:
+            yield done
+            return
+        yield from self._endings(done, SYNC, budget)
+        if _fits(done.cost + SLOW_SYNC, budget):
+            yield done._replace(cost=done.cost + SLOW_SYNC)
+        if _fits(done.cost + CRASH, budget):
+            yield from self._endings(done._replace(cost=done.cost + CRASH), RESTART, budget)
+
+
+class ExhaustiveSearch:
+    """One search with the first `operations` requests of the script."""
+
+    def __init__(self, memo: Memo, operations: int, bounds: Bounds) -> None:
+        self.operations = operations
+        self.bounds = bounds
+        self.state_count = 0
+        self.passed: set[str] = set()
+        """The checks that have compared something in some run."""
+        self.violated: set[str] = set()
+        self._memo = memo
+        self._model = memo.model
+        self._nodes = memo.model.scope.nodes
+        self._clients = list(memo.model.scope.requests)
+        self._requests = (1 << operations) - 1
+        self._reduces = memo.model.scope.table.reductions
+        self._starts = [memo.start_of(node) for node in self._nodes]
+        self._moves: dict[tuple[frozenset[Candidate], int, Cost], list[Move]] = {}
+        self._sets: dict[frozenset[Candidate], frozenset[Candidate]] = {}
+        self._levels: defaultdict[int, dict[object, list[State]]] = defaultdict(dict)
+        self._queues: defaultdict[int, list[tuple[State, list[State]]]] = defaultdict(list)
+
+    def run(self, on_violation: Callable[[frozenset[str], Work[Path]], Work[None]]) -> Work[bool]:
+        """Visit all states, and return True. Return False as soon as the memo is stale. Raises CannotVerify.
+
+        `on_violation` gets the violated checks of a state, and the work that finds the path to it.
+        """
+        self._add(0, self._first_state())
+        while self._queues:
+            level = min(self._queues)
+            for state, uncovered in self._queues[level]:
+                if not any(state is each for each in uncovered):
+                    continue
+                judgement = self._memo.judgements.get(state.history)
+                if judgement is None:
+                    judgement = self._memo.judgements[state.history] = self._judge(state)
+                    yield
+                if self._memo.is_stale:
+                    return False
+                self.passed |= judgement.passed
+                if judgement.violated:
+                    self.violated |= judgement.violated
+                    yield from on_violation(judgement.violated, self._path_to(state))
+                for after in (yield from self._successors(state)):
+                    sent, observations = after.effect
+                    self._add(level + sent.bit_count() + len(observations), after)
+                yield
+            del self._queues[level], self._levels[level]
+        return True
+
+    def _first_state(self) -> State:
+        sent, history = self._requests, (0,) * (len(self._nodes) + 1)
+        for node, start in enumerate(self._starts):
+            sent |= start.sent
+            history = self._memo.extended(history, node, start.observations)
+        candidates = tuple(frozenset({(start.after, 0, 0)}) for start in self._starts)
+        return State(sent, history, candidates, budget=int.from_bytes(bytes(self.bounds), "little"))
+
+    def _add(self, level: int, state: State) -> None:
+        """Queue a state unless a known one covers it, and drop the known ones that it covers."""
+        key: tuple[object, ...] = state.sent, state.history
+        if not self._reduces:
+            key += tuple(node_state for ((node_state, _, _),) in state.candidates)
+        uncovered = self._levels[level].setdefault(key, [])
+        self.state_count += not uncovered
+        for known in uncovered:
+            if known.covers(state):
+                return
+        uncovered[:] = [*(known for known in uncovered if not state.covers(known)), state]
+        self._queues[level].append((state, uncovered))
+
+    def _successors(self, state: State) -> Work[list[State]]:
+        moves = []
+        for node, name in enumerate(self._nodes):
+            candidates = state.candidates[node]
+            key = candidates, state.sent & (self._model.inboxes[name] | self._model.outboxes[name]), state.budget
+            if key not in self._moves:
+                self._moves[key] = yield from self._find_moves(state, node)
+            for move in self._moves[key]:
+                _, observations = move.effect
+                if self._reduces and not observations and not move.cost and move.candidates >= candidates:
+                    return [self._after(state, node, move._replace(candidates=candidates))]  # Reduction 3.
+                moves.append((node, move))
+        return [self._after(state, node, move) for node, move in moves]
+
+    def _after(self, state: State, node: int, move: Move) -> State:
+        sent, observations = move.effect
+        history = self._memo.extended(state.history, node, observations) if observations else state.history
+        candidates = (*state.candidates[:node], move.candidates, *state.candidates[node + 1 :])
+        return State(state.sent | sent, history, candidates, state.budget - move.cost, state, node, move.effect)
+
+    def _find_moves(self, state: State, node: int) -> Work[list[Move]]:
+        """Return one move for each effect that a node can have, and each cheapest way to have it: reduction 2."""
+        _, ends_by_effect = yield from self._explore_node(state, node)
+        moves = []
+        for effect, ends in ends_by_effect.items():
+            for group in [list(ends)] if self._reduces else [[end] for end in ends]:
+                costs = sorted({cost for _, _, cost in group})
+                for price in costs:
+                    if not any(other != price and _fits(other, price) for other in costs):
+                        candidates = frozenset(
+                            (after, had, cost - price) for after, had, cost in group if _fits(price, cost)
+                        )
+                        moves.append(Move(effect, price, self._sets.setdefault(candidates, candidates)))
+        return moves
+
+    def _explore_node(self, state: State, node: int) -> Work[tuple[_Links, dict[Effect, _Links]]]:
+        """Return the candidates that a node can reach silently, and those after one visible transition: reduction 1."""
+        inbox = state.sent & self._model.inboxes[self._nodes[node]]
+        unsent = ~state.sent
+        queue = sorted((each for each in state.candidates[node] if _fits(each[2], state.budget)), key=_simplest_first)
+        silent: _Links = dict.fromkeys(queue)
+        ends_by_effect: defaultdict[Effect, _Links] = defaultdict(dict)
+        for number, candidate in enumerate(queue, 1):
+            before, _, debt = candidate
+            for transition in (yield from self._memo.transitions(before, inbox, state.budget - debt)):
+                if transition.message & unsent:
+                    continue
+                end, observations = self._take(candidate, transition)
+                if end is None or not _fits(end[2], state.budget):
+                    continue
+                if observations or transition.sent & unsent or not self._reduces:
+                    ends_by_effect[transition.sent & unsent, observations].setdefault(end, (candidate, transition))
+                elif end not in silent and transition.after is not before:
+                    silent[end] = candidate, transition
+                    queue.append(end)
+            if number % CANDIDATES_PER_TURN == 0:
+                yield
+        return silent, ends_by_effect
+
+    def _take(self, candidate: Candidate, transition: Transition) -> tuple[Candidate | None, tuple[Observation, ...]]:
+        """Return the candidate after a transition, or None if its message cannot arrive again, and the observations."""
+        before, had, debt = candidate
+        inputs, message, after, _, observations, cost = transition
+        arrives_once = self._model.arrives_once
+        if message & had & arrives_once:
+            return None, ()
+        if message & self._requests & ~had:
+            observations = (Observation("request", self._clients[inputs[0]]), *observations)
+        if after is not before or observations or message & arrives_once:
+            cost += DUPLICATE if message & had else 0
+            had |= message
+        if RESTART in inputs:
+            had &= self._requests | arrives_once  # Senders retry, so a restarted node gets its messages again for free.
+        return (after, had, debt + cost), observations
+
+    def _judge(self, last: State) -> Judgement:
+        log = RunLog(self._model.scope, Recorder.in_memory())
+        steps = [(node, start.observations) for node, start in enumerate(self._starts)]
+        steps += reversed([(state.mover, state.effect[1]) for state, _ in _way_back(last)])
+        for node, observations in steps:
+            for observation in observations:
+                log.now_ns += STEP_NS
+                log.add(self._nodes[node], observation)
+        return self._memo.judge.judge(log.finish(), has_messages=False)
+
+    def _path_to(self, last: State) -> Work[Path]:
+        """Choose one candidate of each node, and follow them back through the moves."""
+        chosen = [min(candidates, key=_simplest_first) for candidates in last.candidates]
+        backwards: Path = []
+        for state, before in _way_back(last):
+            silent, ends_by_effect = yield from self._explore_node(before, state.mover)
+            after, had, debt = chosen[state.mover]
+            link = ends_by_effect[state.effect][after, had, debt + before.budget - state.budget]
+            while link is not None:
+                candidate, transition = link
+                backwards.append((candidate[0], transition.inputs))
+                chosen[state.mover] = candidate
+                link = silent[candidate]
+        starts = [(self._model.unstarted[start.after.node], start.inputs) for start in self._starts]
+        return starts + backwards[::-1]
+
+
+def _way_back(state: State) -> Iterator[tuple[State, State]]:
+    """Yield a state and the one before it, and so on until the first."""
+    while state.before is not None:
+        yield state, state.before
+        state = state.before
+
+
+def _simplest_first(candidate: Candidate) -> tuple[Cost, int, tuple[Input, ...], int]:
+    """Order candidates without their addresses in memory, so that each search goes the same way."""
+    state, had, debt = candidate
+    return debt, len(state.inputs), state.inputs, had

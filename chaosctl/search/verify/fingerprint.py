@@ -1,0 +1,296 @@
+"""Tells whether two nodes are in the same state, by hashing every object that their code can reach.
+
+That includes what a waiting coroutine holds: its variables, the iterators of its loops, and its open `with` blocks.
+Two states that differ must never get one fingerprint, because the search would then skip runs. So an object whose
+content we cannot see is an error. The other mistake is harmless: equal states with two fingerprints only cost time.
+
+Variables of modules and classes belong to no node. `SharedVariables` notices when a pattern changes one.
+"""
+
+import datetime
+import gc
+import logging
+import marshal
+import re
+import sys
+import types
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from contextvars import Context, ContextVar
+from decimal import Decimal
+from enum import Enum
+from functools import cache, partial
+from hashlib import blake2b
+from itertools import count
+from random import Random
+from typing import Any
+
+import msgspec
+
+from chaosctl.node import causes
+from chaosctl.node.calls import DirectBroker, RoleCalls
+from chaosctl.node.clock import NodeClock
+from chaosctl.node.dispatch import Dispatcher
+from chaosctl.node.incarnation import Incarnation
+from chaosctl.node.node import Node
+from chaosctl.node.pattern import Options, Pattern
+from chaosctl.node.points import PointTracker
+from chaosctl.node.reporter import EventReporter
+from chaosctl.node.requests import DuplicateFilter
+from chaosctl.node.stepper import Stepper
+from chaosctl.node.store import NodeStore, RoleStore
+from chaosctl.node.tables import Tables
+from chaosctl.search.verify.machine import Machine
+from chaosctl.search.verify.scope import CannotVerify, Scope
+from chaosctl.support.error_messages import user_files
+
+PLAIN = frozenset({type(None), str, int, bytes, bool, float})
+
+WITHOUT_OWN_STATE = (
+    *(Machine, Stepper, Node, Incarnation, Dispatcher, RoleCalls, DirectBroker),  # `ModelMachine` lists their state.
+    *(NodeClock, Options),  # They never change.
+    *(PointTracker, EventReporter, logging.Logger),  # They serve only the logs.
+)
+
+KNOWN_BY_REPR = (
+    *(Enum, range, slice, complex, bytearray, count, Decimal, datetime.date, datetime.timedelta, re.Pattern),
+    *(msgspec.UnsetType, msgspec.json.Decoder, types.GenericAlias, types.UnionType, types.EllipsisType),
+)
+
+KNOWN_BY_IDENTITY = (type, types.CodeType, types.ModuleType, types.MethodDescriptorType, type(cache(int)))
+
+WITH_UNORDERED_DICTS = (NodeStore, Tables, DuplicateFilter)
+"""No role can tell in which order their keys were added. In any other dict, that order is a part of the state."""
+
+LOG_VARIABLES = frozenset(value for value in vars(causes).values() if isinstance(value, ContextVar))
+
+IMMUTABLE_TYPE_FLAG = 1 << 8
+"""Set in `__flags__` of the classes that are written in C, whose instances may have fields that Python cannot list."""
+
+
+class InvisibleState(CannotVerify):
+    """A node holds an object whose content cannot be read."""
+
+    def __init__(self, value: object) -> None:
+        self._kind = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
+        self._held = value
+        self._place = ""
+
+    def note_holder(self, holder: object) -> None:
+        """Take the next object on the way back to the node, until one has an attribute or a function to name."""
+        if self._place:
+            return
+        if isinstance(holder, types.CoroutineType) and holder.cr_frame is not None:
+            self._place = f"{holder.cr_code.co_qualname} (line {holder.cr_frame.f_lineno})"
+        for name, value in getattr(holder, "__dict__", {}).items():
+            if value is self._held:
+                self._place = f"{type(holder).__qualname__}.{name}"
+        self._held = holder
+
+    def __str__(self) -> str:
+        return (
+            f"{self._place} holds a {self._kind}, whose state the search cannot see. "
+            "Keep that state in plain values, lists, dicts, sets or classes of your own."
+        )
+
+
+def fingerprint(roots: Iterable[object]) -> bytes:
+    """Return a hash of all that these objects refer to, which is valid in this process. Raises InvisibleState."""
+    words: list[object] = []
+    add = words.append
+    numbers: dict[int, int] = {}
+    visited = []  # Keeps temporary objects alive, so that no other one gets the same `id`.
+
+    def walk(values: Iterable[object]) -> None:
+        for value in values:
+            kind = type(value)
+            if kind in PLAIN:
+                add(value)
+                continue
+            tag, parts_of, is_mutable = _rule_for(kind)
+            if is_mutable:
+                if id(value) in numbers:  # Two names for one list behave differently from two equal lists.
+                    add([numbers[id(value)]])
+                    continue
+                numbers[id(value)] = len(numbers)
+                visited.append(value)
+            add(tag)
+            if parts_of is not None:
+                try:
+                    walk(parts_of(value))
+                except InvisibleState as error:
+                    error.note_holder(value)
+                    raise
+        add(...)
+
+    try:
+        walk(roots)
+    except RecursionError as error:
+        raise CannotVerify("The state of a node is nested too deeply to compare it.") from error
+    return blake2b(marshal.dumps(words, 2), digest_size=16).digest()  # Later versions depend on reference counts.
+
+
+class SharedVariables:
+    """The variables of the user's modules and classes, as they were when this object was made.
+
+    All nodes of a search share them, and they outlast crashes and runs. If one changes, neither a pass nor a violation
+    says anything about real processes.
+    """
+
+    def __init__(self, scope: Scope) -> None:
+        role_classes = scope.pattern.role_classes(scope.settings.broken).values()
+        role_modules = {role.__module__ for role in role_classes}
+        self._modules = [
+            module
+            for name, module in list(sys.modules.items())
+            if name in role_modules or getattr(module, "__dict__", {}).get("__file__") in user_files
+        ]
+        self._before = self._fingerprints()
+
+    def require_unchanged(self) -> None:
+        """Raise CannotVerify with the name of a variable that has changed."""
+        for name, now in self._fingerprints().items():
+            if self._before.get(name) != now:
+                raise CannotVerify(
+                    f"The pattern changes {name}, which belongs to no node, so the search cannot see that state. "
+                    "Keep it in an attribute of the role."
+                )
+
+    def _fingerprints(self) -> dict[str, bytes]:
+        fingerprints = {}
+        for name, value in self._variables():
+            with suppress(CannotVerify):  # Such as an imported function in C. The audit covers these.
+                fingerprints[name] = fingerprint([value])
+        return fingerprints
+
+    def _variables(self) -> Iterator[tuple[str, object]]:
+        for module in self._modules:
+            owners: dict[str, Any] = {module.__name__: module}
+            for value in vars(module).values():
+                if isinstance(value, type) and value.__module__ == module.__name__ and not issubclass(value, Enum):
+                    owners[f"{module.__name__}.{value.__name__}"] = value
+            for prefix, owner in owners.items():
+                for name, value in vars(owner).items():
+                    if not name.startswith("__") and not isinstance(value, Pattern):
+                        yield f"{prefix}.{name}", value
+
+
+# How each type is read.
+
+
+_PartsOf = Callable[[Any], Iterable[object]]
+
+
+@cache
+def _rule_for(kind: type) -> tuple[object, _PartsOf | None, bool]:
+    """Return a word that stands for a type, the function that lists the parts of an instance, and if those can change."""
+    tag = (id(kind),)
+    if issubclass(kind, WITHOUT_OWN_STATE):
+        return tag, None, False
+    if issubclass(kind, KNOWN_BY_IDENTITY):
+        return tag, lambda value: (id(value),), False
+    if issubclass(kind, KNOWN_BY_REPR) or kind.__module__ in ("typing", "operator"):
+        return tag, lambda value: (repr(value),), kind in (bytearray, count)
+    if issubclass(kind, msgspec.Struct) and not kind.__struct_config__.dict:
+        return tag, msgspec.structs.astuple, not kind.__struct_config__.frozen
+    if kind in _PARTS_BY_TYPE:
+        return tag, _PARTS_BY_TYPE[kind], kind not in (tuple, frozenset, types.MethodType, types.BuiltinMethodType)
+    if issubclass(kind, WITH_UNORDERED_DICTS):
+        return tag, lambda value: map(_in_key_order, vars(value).values()), True
+    if issubclass(kind, Iterator) and kind.__module__ in ("builtins", "collections", "_collections"):
+        return tag, _iterator_parts, True
+    return tag, _instance_rule(kind), not issubclass(kind, tuple)
+
+
+def _instance_rule(kind: type) -> _PartsOf:
+    """Return a function that lists the attributes of an instance, and the content of its built-in base class."""
+    known_base = next((base for base in kind.__mro__ if base in _PARTS_BY_TYPE), None)
+    has_hidden_fields = any(
+        base.__flags__ & IMMUTABLE_TYPE_FLAG and base.__basicsize__ > object.__basicsize__ for base in kind.__mro__
+    )
+    slots = [
+        name
+        for base in kind.__mro__
+        for name, member in vars(base).items()
+        if isinstance(member, types.MemberDescriptorType) and not name.startswith("__")
+    ]
+
+    def parts(value: object) -> list[object]:
+        if has_hidden_fields and known_base is None:
+            raise InvisibleState(value)
+        attributes = getattr(value, "__dict__", {})
+        found = [" ".join(attributes), *attributes.values()]
+        for name in slots:
+            found.append(getattr(value, name, ...))  # noqa: PERF401 - most classes have none, and this is the hot path.
+        if known_base is not None:
+            found += _PARTS_BY_TYPE[known_base](value)
+        return found
+
+    return parts
+
+
+def _frame_parts(owner: object, frame: types.FrameType | None) -> list[object]:
+    """List where a coroutine or generator waits, and what it holds.
+
+    Its variables are not all of that. The garbage collector also knows its stack, with the iterators of its loops.
+    """
+    if frame is None:
+        return []
+    variables = frame.f_locals
+    held = [part for part in gc.get_referents(owner) if part is not frame and part is not variables]
+    return [frame.f_lasti, " ".join(sorted(variables)), *held]
+
+
+def _iterator_parts(iterator: Iterator[object]) -> list[object]:
+    """List the position of an iterator, which it gives to pickle, and the collection that it goes through."""
+    try:
+        position = iterator.__reduce__()[1:]
+    except RuntimeError:  # Its dict or set has changed in size, so its next step will raise this too.
+        position = ()
+    except TypeError as error:
+        raise InvisibleState(iterator) from error
+    return [position, *gc.get_referents(iterator)]
+
+
+def _context_parts(context: Context) -> list[object]:
+    variables = sorted((variable for variable in context if variable not in LOG_VARIABLES), key=id)
+    return [(id(variable), context[variable]) for variable in variables]
+
+
+_PARTS_BY_TYPE: dict[type, _PartsOf] = {
+    **dict.fromkeys((tuple, list), iter),
+    **dict.fromkeys((set, frozenset), partial(sorted, key=repr)),
+    **dict.fromkeys((types.CellType, type({}.keys()), type({}.values()), type({}.items())), gc.get_referents),
+    **dict.fromkeys((types.MappingProxyType, types.SimpleNamespace), gc.get_referents),
+    str: lambda text: (str.__repr__(text),),
+    int: lambda number: (int.__repr__(number),),
+    dict: lambda mapping: (*mapping, *mapping.values()),
+    deque: lambda queue: (queue.maxlen, *queue),
+    msgspec.Raw: lambda raw: (bytes(raw),),
+    BaseException: lambda error: error.args,
+    Random: lambda random: (hash(random.getstate()),),
+    Context: _context_parts,
+    RoleStore: lambda store: [value for value in vars(store).values() if type(value) is str],  # Which role's it is.
+    partial: lambda call: (call.func, call.args, call.keywords),
+    types.FunctionType: lambda function: (
+        id(function.__code__),
+        function.__closure__,
+        function.__defaults__,
+        function.__kwdefaults__,
+        function.__dict__ or None,
+    ),
+    types.MethodType: lambda method: (method.__func__, method.__self__),
+    types.BuiltinMethodType: lambda method: (method.__name__, method.__self__),
+    types.CoroutineType: lambda coroutine: _frame_parts(coroutine, coroutine.cr_frame),
+    types.GeneratorType: lambda generator: _frame_parts(generator, generator.gi_frame),
+    types.AsyncGeneratorType: lambda generator: _frame_parts(generator, generator.ag_frame),
+    types.TracebackType: lambda _traceback: (),
+}
+
+
+def _in_key_order(value: object) -> object:
+    """Return a dict as sorted pairs, without the empty dicts that a lookup leaves in it, and anything else as it is."""
+    if not isinstance(value, dict):
+        return value
+    return tuple((key, _in_key_order(item)) for key, item in sorted(value.items()) if item != {})

@@ -1,0 +1,205 @@
+"""Runs a list of steps on live nodes: unchanged `Node`s with real IDs, seeded random numbers and one common clock.
+
+Nothing is hashed, cached or left out here. So a violation counts only once it has happened on live nodes, and a
+mistake of the model cannot blame a correct protocol.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Self
+
+import msgspec
+
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import MessageRow
+from chaosctl.runner.cluster.router import Envelope, Header, decode_envelope, decode_header
+from chaosctl.search.verify.machine import Machine, check_sync_count, timer_length_ns
+from chaosctl.search.verify.observations import STEP_NS, Observation, RunLog, observation_in
+from chaosctl.search.verify.scope import Scope
+
+_ID_FIELD = re.compile(r',"(?:msg_id|in_reply_to)":\d+')
+
+
+@dataclass(eq=False, slots=True)
+class SentMessage:
+    step: Step
+    """The step that delivers it."""
+    line: bytes
+    id: int = 0
+    """Its ID in the message log. A client's request gets it when it first arrives."""
+    arrivals: int = 0
+
+
+class LiveRun:
+    """The nodes of one run, which starts with its `with` block."""
+
+    def __init__(self, scope: Scope, seed: int, recorder: Recorder | None = None) -> None:
+        self.scope = scope
+        self.seed = seed
+        self.log = RunLog(scope, recorder or Recorder.in_memory())
+        self.steps: list[Step] = []
+        """The steps that were taken."""
+        self.messages: list[SentMessage] = []
+        """All that can arrive, oldest first."""
+        self.machines = {node: _LiveMachine(self, node) for node in scope.nodes}
+        self._copies: Counter[Step] = Counter()
+        self._by_link_and_type: defaultdict[tuple[str, str, str], list[SentMessage]] = defaultdict(list)
+
+    def __enter__(self) -> Self:
+        for request in self.scope.requests.values():
+            self._offer(decode_envelope(request.line), request.line, 0)
+        for machine in self.machines.values():
+            machine.restart()
+            self._finish_syncs(machine, None)
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        for machine in self.machines.values():
+            machine.close()
+
+    def play(self, steps: Iterable[Step]) -> Recording:
+        """Take these steps, and return the recording."""
+        with self:
+            for step in steps:
+                self.take(step)
+        return self.log.finish()
+
+    def take(self, step: Step) -> None:
+        """Take a step, or the one most like it, or none if there is no such step.
+
+        A list of steps so keeps its meaning when some are left out, or when the messages carry other times.
+        """
+        machine = self.machines[step.node]
+        is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
+        taken = self._apply(machine, step)
+        if taken is not None:
+            if not is_in_slow_sync:
+                self._finish_syncs(machine, step.syncs)
+            has_left_a_sync = machine.is_syncing and not is_in_slow_sync
+            self.steps.append(msgspec.structs.replace(taken, syncs=step.syncs if has_left_a_sync else None))
+
+    def route(self, node: str, line: bytes) -> bytes | None:
+        """Record a line of a node. Return the line to deliver if it is a message to that node itself."""
+        envelope = decode_envelope(line)
+        is_for_client = envelope.dest in self.scope.requests
+        if is_for_client:
+            self._record_sent(envelope)
+            self._record_arrival(self.log.message_count)
+        if envelope.dest not in self.machines:
+            if observation := observation_in(envelope, self.scope):
+                self.log.add(node, observation, envelope.cause, envelope.timer)
+            return None
+        line = self._record_sent(envelope)
+        if envelope.dest == node:
+            self._record_arrival(self.log.message_count)
+            return line
+        self._offer(envelope, line, self.log.message_count)
+        return None
+
+    def _apply(self, machine: Machine, step: Step) -> Step | None:
+        if step.kind == "message":
+            return self._deliver(machine, step)
+        if step.kind == "timer":
+            timers = [timer for function, timer in machine.timers() if function == step.name]
+            if not timers:
+                return None
+            nth = min(step.nth, len(timers) - 1)
+            self.log.now_ns += max(STEP_NS, timer_length_ns(timers[nth]))  # So no timer is ever early, on any node.
+            machine.fire(timers[nth])
+            return msgspec.structs.replace(step, nth=nth)
+        if step.kind == "sync" and not machine.is_syncing:
+            return None
+        self.log.now_ns += STEP_NS
+        if step.kind == "sync":
+            machine.finish_sync()
+        else:
+            self.log.add(step.node, Observation("crash"))
+            machine.restart()
+        return step
+
+    def _deliver(self, machine: Machine, step: Step) -> Step | None:
+        similar = self._by_link_and_type[step.sender, step.node, step.name]
+        equal = [message for message in similar if message.step.body == step.body]
+        best = equal[: step.nth + 1] or [message for message in similar if not message.arrivals]
+        if not best or (best[-1].arrivals and not self.scope.may_duplicate(step.sender)):
+            return None
+        message = best[-1]
+        if not message.id:
+            self.log.now_ns += STEP_NS
+            self.log.add(step.node, Observation("request", step.sender))
+            message.line = self._record_sent(decode_envelope(message.line))
+            message.id = self.log.message_count
+        self.log.now_ns += STEP_NS
+        message.arrivals += 1
+        self._record_arrival(message.id)
+        machine.deliver(message.line)
+        return message.step
+
+    def _finish_syncs(self, machine: Machine, limit: int | None) -> None:
+        count = 0
+        while machine.is_syncing and count != limit:
+            count += 1
+            check_sync_count(machine.name, count)
+            machine.finish_sync()
+
+    def _offer(self, envelope: Envelope, line: bytes, message_id: int) -> None:
+        step = delivery_of(envelope, self._copies)
+        if step.name not in self.scope.table.lost or step.sender in self.scope.requests:
+            self.messages.append(SentMessage(step, line, message_id))
+            self._by_link_and_type[step.sender, step.node, step.name].append(self.messages[-1])
+
+    def _record_sent(self, envelope: Envelope) -> bytes:
+        """Log a message under the next ID, and return its line with that ID."""
+        log = self.log
+        log.message_count += 1
+        log.recorder.message(
+            sent_row(log.now_ns, log.message_count, envelope.src, envelope, decode_header(envelope.body))
+        )
+        return msgspec.json.encode({"src": envelope.src, "body": envelope.body, "id": log.message_count})
+
+    def _record_arrival(self, message_id: int) -> None:
+        self.log.recorder.message(MessageRow(time=self.log.now_ns, id=message_id, status="delivered"))
+
+
+def delivery_of(envelope: Envelope, copies: Counter[Step]) -> Step:
+    """Return the step that delivers a new message. `copies` counts the equal messages of the run, and now this one."""
+    body = _ID_FIELD.sub("", bytes(envelope.body).decode())
+    step = Step(envelope.dest, "message", decode_header(envelope.body).type, envelope.src, body)
+    copies[step] += 1
+    return msgspec.structs.replace(step, nth=copies[step] - 1)
+
+
+def sent_row(time_ns: int, message_id: int, sender: str, envelope: Envelope, header: Header) -> MessageRow:
+    return MessageRow(
+        time=time_ns,
+        id=message_id,
+        status="sent",
+        process=sender,
+        src=envelope.src,
+        dest=envelope.dest,
+        type=header.type,
+        msg_id=header.msg_id,
+        in_reply_to=header.in_reply_to,
+        cause=envelope.cause,
+        timer=envelope.timer,
+        body=envelope.body,
+    )
+
+
+class _LiveMachine(Machine):
+    def __init__(self, run: LiveRun, name: str) -> None:
+        super().__init__(run.scope, name, msgspec.structs.replace(run.scope.settings, seed=run.seed, events=True))
+        self._run = run
+
+    def now_ns(self) -> int:
+        return self._run.log.now_ns
+
+    def route(self, line: bytes) -> bytes | None:
+        return self._run.route(self.name, line)
+
+    def note_failure(self, why: str) -> None:
+        self._run.log.add(self.name, Observation("exception", why))

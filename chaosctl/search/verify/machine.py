@@ -1,0 +1,184 @@
+"""Hosts one real `Node` that moves only when the search gives it an input: a message, a timer, a sync or a crash."""
+
+from collections.abc import Mapping
+from contextvars import Context
+from math import inf
+from types import CoroutineType
+
+import msgspec
+
+from chaosctl.node.host import Settings
+from chaosctl.node.node import Node
+from chaosctl.node.stepper import ForeignAwait, ParkingLot, Stepper, Timer
+from chaosctl.runner.cluster.members import INIT_CLIENT
+from chaosctl.runner.runtimes.guard import NotInSimulationError, current_node
+from chaosctl.search.verify.scope import CannotVerify, Scope
+from chaosctl.support.error_messages import blame, summarize
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import to_ns
+
+MAX_LINES_IN_A_ROW = 10_000
+MAX_SYNCS_IN_A_ROW = 100
+"""A node that does more than this for one input is taken to do it for ever."""
+
+MAX_TIMER_S = 1e6
+
+
+class Machine:
+    """Implements `Host` and `Disk`. A subclass has the clock, and takes the node's output."""
+
+    node_class = Node
+    node: Node
+
+    def __init__(self, scope: Scope, name: str, settings: Settings) -> None:
+        self.scope = scope
+        self.name = name
+        self.disk = self
+        self.scheduler = Stepper(self.note_timer)
+        self.durable: dict[str, bytes] = {}
+        self.sync_waiters = ParkingLot()
+        self.incarnation = -1
+        self.has_failed = False
+        self._settings = settings
+        self._output: list[bytes] = []
+
+    # What a subclass provides.
+
+    def now_ns(self) -> int:
+        raise NotImplementedError
+
+    def route(self, line: bytes) -> bytes | None:
+        """Take a line of output. If it is for this node itself, return the line to deliver."""
+        raise NotImplementedError
+
+    def note_failure(self, why: str) -> None:
+        """Take the exception that has ended the node."""
+        raise NotImplementedError
+
+    def note_timer(self, timer: Timer) -> None:
+        """Take a timer that has just started."""
+
+    # The inputs. Each returns when all tasks wait, and raises RunError if the node makes a call that no simulation allows.
+
+    def restart(self) -> None:
+        """Start the node. If it runs, crash it first, so that it loses all that it has not synced."""
+        self.close()
+        self.incarnation += 1
+        self.has_failed = False
+        self.scheduler = Stepper(self.note_timer)
+        context = Context()
+        context.run(current_node.set, self.name)  # The node's tasks inherit it, and the guard knows them by it.
+        settings = msgspec.structs.replace(self._settings, incarnation=self.incarnation)
+        self.node = context.run(self.node_class, self, self.scope.pattern, settings)
+
+        init = {"type": "init", "node_id": self.name, "node_ids": self.scope.nodes}
+        for msg_id, body in enumerate((init, self.scope.plan.workload.greeting(self.name)), 1):
+            if body is not None:
+                self.deliver(msgspec.json.encode({"src": INIT_CLIENT, "body": body | {"msg_id": msg_id}}))
+
+    def deliver(self, line: bytes) -> None:
+        if not self.has_failed:
+            self.node.receive(line)
+            self._settle()
+
+    def fire(self, timer: Timer) -> None:
+        timer.fire()
+        self._settle()
+
+    def finish_sync(self) -> None:
+        self.sync_waiters.unpark()
+        self._settle()
+
+    def close(self) -> None:
+        """End the node's tasks. What their `finally` blocks write is lost, because a killed process runs none."""
+        self.scheduler.close()
+        self._output.clear()
+
+    # What the node waits for.
+
+    @property
+    def is_syncing(self) -> bool:
+        return bool(self.sync_waiters.tasks)
+
+    def timers(self) -> list[tuple[str, Timer]]:
+        """Return the timers that can fire, each with the function that waits for it.
+
+        They are sorted by that function, so that a loop which sleeps again leaves the list as it was.
+        """
+        timers = [(_waiting_function(timer), timer) for timer in self.scheduler.timers if timer.seconds < inf]
+        return sorted(timers, key=lambda pair: (pair[0], pair[1].seconds))
+
+    # What the node calls.
+
+    def transmit(self, line: bytes) -> None:
+        self._output.append(line)
+        if len(self._output) > MAX_LINES_IN_A_ROW:
+            raise CannotVerify(f"{self.name} sent {MAX_LINES_IN_A_ROW:,} messages and events without waiting.")
+
+    def is_drained(self) -> bool:
+        return True
+
+    async def crash(self, why: str) -> None:
+        raise AssertionError(f"no point is armed, and no sync fails: {why}")
+
+    def recall_points(self) -> Mapping[str, int]:
+        return {}
+
+    def record_point(self, name: str, count: int) -> None:
+        """Do nothing, because no point is armed."""
+
+    def load(self, lost: int) -> dict[str, bytes]:  # noqa: ARG002 - this disk loses nothing that is synced.
+        return dict(sorted(self.durable.items()))
+
+    async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:  # noqa: ARG002 - it takes a step.
+        await self.sync_waiters.park()
+        self.durable = {key: value for key, value in {**self.durable, **writes}.items() if value is not None}
+
+    def _settle(self) -> None:
+        """Run the node, and route its output. Its messages to itself arrive at once, as they do in every other run."""
+        self.scope.input_count += 1
+        failure = self._run_tasks()
+        for line in self._output:  # The list grows with each message to itself.
+            own_line = self.route(line)
+            if own_line is not None and not failure:
+                self.node.receive(own_line)
+                failure = self._run_tasks()
+        self._output.clear()
+        if failure:
+            self.close()
+            self.has_failed = True
+            self.note_failure(failure)
+
+    def _run_tasks(self) -> str:
+        """Run until all tasks wait. Return the exception of a role in one line, or ""."""
+        try:
+            self.scheduler.run()
+        except (ForeignAwait, NotInSimulationError) as error:
+            raise RunError(f"{self.name}: {blame(error)}") from error
+        except (CannotVerify, MemoryError):
+            raise
+        except Exception as error:  # A role may raise anything, and the run that leads to it is a counterexample.
+            return summarize(error)
+        return ""
+
+
+def timer_length_ns(timer: Timer) -> int:
+    """Return how far a timer moves the clock. It is at least 1 ns more than asked, so a deadline is then surely over."""
+    return to_ns(min(max(timer.seconds, 0), MAX_TIMER_S)) + 1
+
+
+def check_sync_count(node: str, count: int) -> None:
+    """Raise CannotVerify if a node has synced so often for one input that it seems to do it in an endless loop."""
+    if count > MAX_SYNCS_IN_A_ROW:
+        raise CannotVerify(f"{node} synced {MAX_SYNCS_IN_A_ROW} times in a row. Let its loop sleep between two syncs.")
+
+
+def _waiting_function(timer: Timer) -> str:
+    """Return the innermost function of the pattern in which the task of a timer waits, such as "Voter.lead"."""
+    name = ""
+    awaitable: object = timer.task.coroutine
+    while isinstance(awaitable, CoroutineType) and awaitable.cr_frame is not None:
+        if not awaitable.cr_frame.f_globals["__name__"].startswith("chaosctl.node."):
+            name = awaitable.cr_code.co_qualname
+        awaitable = awaitable.cr_await
+    return name

@@ -1,0 +1,325 @@
+"""Each node as a state machine, which is learned from the pattern's code as the search goes.
+
+A waiting coroutine cannot be copied, so the search cannot save a node and return to it. Instead, a `NodeState` knows
+the inputs that lead to it. To try a new input there, we start that one node again and repeat them. The result is
+kept, so the code runs once for each state and input, however many runs of the whole system pass through them.
+
+Some things would make every state a new one, although no protocol depends on them. `ModelCalls` leaves those out, and
+the `audit` tests whether that, or the fingerprint, has hidden anything.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import partial
+from itertools import count
+from random import Random
+from typing import Any, NamedTuple, cast
+
+from chaosctl.node.calls import RoleCalls
+from chaosctl.node.event import Event, fields_of
+from chaosctl.node.messages import Message, Request
+from chaosctl.node.node import Node
+from chaosctl.node.seeds import random_stream
+from chaosctl.node.stepper import Timer
+from chaosctl.node.wire import tag_of
+from chaosctl.runner.cluster.router import decode_envelope, decode_header
+from chaosctl.search.verify.fingerprint import fingerprint
+from chaosctl.search.verify.machine import Machine, timer_length_ns
+from chaosctl.search.verify.observations import Observation, observation_in
+from chaosctl.search.verify.scope import CannotVerify, Scope
+
+Input = int
+"""What happens to a node: the number of a message from 0 up, or one of the following."""
+
+RESTART, SYNC, FIRST_TIMER = -1, -2, -3
+"""The node's second timer is FIRST_TIMER - 1, and so on."""
+
+AUDIT_STEPS = 40
+"""The length of one walk of the audit."""
+
+_FIRST_AUDIT_ID = 77_000_000_000_000
+_AUDIT_ID = re.compile(rb"77000000000\d\d\d")
+
+
+class NodeState:
+    """A state of one node, with the reactions to the inputs that were tried in it."""
+
+    __slots__ = ("inputs", "is_syncing", "node", "reactions", "timers", "wait_count")
+
+    def __init__(self, machine: Machine, inputs: tuple[Input, ...]) -> None:
+        self.node = machine.name
+        self.inputs = inputs
+        """One way to get here."""
+        self.is_syncing = machine.is_syncing
+        self.timers = tuple(function for function, _ in machine.timers())
+        """The function that waits for each timer."""
+        self.wait_count = len(machine.scheduler.timers)
+        self.reactions: dict[Input, Reaction] = {}
+
+
+class Reaction(NamedTuple):
+    """What a node does with one input."""
+
+    after: NodeState
+    messages: tuple[int, ...]
+    observations: tuple[Observation, ...]
+
+
+class Model:
+    """The states and messages that are known so far. A set of messages is an integer with one bit for each."""
+
+    def __init__(self, scope: Scope) -> None:
+        self.scope = scope
+        self.lines: list[bytes] = []
+        """By the number of the message. The requests of the clients come first."""
+        self.inboxes = dict.fromkeys(scope.nodes, 0)
+        self.outboxes = dict.fromkeys([*scope.nodes, *scope.requests], 0)
+        self.arrives_once = 0
+        """The messages that the network never duplicates."""
+        self.reads_clock = False
+        self.draws_numbers = False
+        self.unstarted = {node: NodeState(ModelMachine(self, node), ()) for node in scope.nodes}
+        self._numbers: dict[bytes, int] = {}
+        self._states: dict[bytes, NodeState] = {}
+        self._last_used: tuple[NodeState, ModelMachine] | None = None
+        for request in scope.requests.values():
+            self._number_of(request.line)
+
+    def react(self, state: NodeState, taken: Input) -> Reaction:
+        """Return what a node does with an input, and run its code if that is not known yet. Raises CannotVerify."""
+        if taken in state.reactions:
+            return state.reactions[taken]
+        machine = self._machine_in(state)
+        lines, observations = machine.take(taken)
+        key = machine.fingerprint()
+        if key not in self._states:
+            self._states[key] = NodeState(machine, (*state.inputs, taken))
+        reaction = Reaction(self._states[key], tuple(map(self._number_of, lines)), tuple(observations))
+        state.reactions[taken] = reaction
+        self._last_used = reaction.after, machine
+        return reaction
+
+    def audit(self, node: str, random: Random) -> None:
+        """Give a new node random inputs with known reactions, and raise CannotVerify if it reacts differently.
+
+        It reaches each state in another way than the node from which we have learned it, so anything that it
+        remembers beyond its fingerprint can show. Its messages also get different IDs again.
+        """
+        machine = ModelMachine(self, node, message_ids=count(_FIRST_AUDIT_ID))
+        state = self.unstarted[node]
+        try:
+            for _ in range(AUDIT_STEPS):
+                if not state.reactions:
+                    return
+                taken, expected = random.choice(list(state.reactions.items()))
+                lines, observations = machine.take(taken)
+                has_same_messages = set(lines) == {self.lines[number] for number in expected.messages}
+                if not (has_same_messages and sorted(observations) == sorted(expected.observations)):
+                    raise self._hidden_state(state, taken)
+                self._require_same_waits(machine, state, taken)
+                state = expected.after
+        finally:
+            machine.close()
+
+    def close(self) -> None:
+        if self._last_used is not None:
+            self._last_used[1].close()
+        self._last_used = None
+
+    def _machine_in(self, wanted: NodeState) -> "ModelMachine":
+        """Return a node in this state. The last one often is, because most messages are stale and change nothing."""
+        if self._last_used is not None and self._last_used[0] is wanted:
+            return self._last_used[1]
+        self.close()
+        state, machine = self.unstarted[wanted.node], ModelMachine(self, wanted.node)
+        self._last_used = state, machine
+        for taken in wanted.inputs:
+            machine.take(taken)
+            self._require_same_waits(machine, state, taken)
+            state = state.reactions[taken].after
+        return machine
+
+    def _require_same_waits(self, machine: Machine, before: NodeState, taken: Input) -> None:
+        expected = before.reactions[taken].after
+        if machine.is_syncing != expected.is_syncing or len(machine.scheduler.timers) != expected.wait_count:
+            raise self._hidden_state(before, taken)
+
+    def _hidden_state(self, state: NodeState, taken: Input) -> CannotVerify:
+        if taken >= 0:
+            place = f'to the message "{decode_header(decode_envelope(self.lines[taken]).body).type}"'
+        elif taken <= FIRST_TIMER:
+            place = f"to the timer in {state.timers[FIRST_TIMER - taken]}"
+        else:
+            place = "to the end of a sync" if taken == SYNC else "to its start"
+        return CannotVerify(
+            f"{state.node} reacted {place} in two ways, although its state looked the same. So it depends on something "
+            "that the search cannot see, such as a variable of a library, the order of a set, or the msg_id of a send."
+        )
+
+    def _number_of(self, line: bytes) -> int:
+        if line not in self._numbers:
+            envelope = decode_envelope(line)
+            bit = 1 << len(self.lines)
+            self.inboxes[envelope.dest] |= bit
+            self.outboxes[envelope.src] |= bit
+            if not self.scope.may_duplicate(envelope.src):
+                self.arrives_once |= bit
+            self._numbers[line] = len(self.lines)
+            self.lines.append(line)
+        return self._numbers[line]
+
+
+class ModelCalls(RoleCalls):
+    """The calls of a role without the counters in the IDs of messages and events, so that a retry changes nothing."""
+
+    @property
+    def random(self) -> Random:
+        return self._machine.random()
+
+    def now(self) -> float:
+        self._machine.reads_clock = self._machine.model.reads_clock = True
+        return super().now()
+
+    async def send(self, dest: str, body: Message) -> None:
+        encoder = self._node.encoder
+        # A node filters the duplicates of a `Request` by its ID, unless it is forwarded under that of its client.
+        needs_id = isinstance(body, Request) and not (body.client or body.src)
+        self._node.transmit(encoder.encode_request(dest, body, encoder.next_id() if needs_id else 0))
+
+    def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None:
+        node = self._node
+        report = {
+            "type": "event",
+            "event": event if isinstance(event, str) else tag_of(type(event)),
+            "role": self._role,
+            "fields": fields if isinstance(event, str) else fields_of(event),
+            "durable": durable,
+            "ahead_of_disk": not durable and node.store.is_ahead_of_disk(),
+        }
+        line = node.encoder.encode_report(report)
+        if durable:
+            node.store.write("/event", None)  # A real node stores the event, so its next sync waits for the disk.
+            node.store.when_durable(partial(node.transmit, line))
+        else:
+            node.transmit(line)
+
+    @property
+    def _machine(self) -> "ModelMachine":
+        return cast("ModelMachine", self._node.host)
+
+
+class ModelNode(Node):
+    calls_class = ModelCalls
+
+    def state(self) -> list[object]:
+        """Return all that the node's behavior depends on, apart from its host."""
+        assert self._dispatcher is not None, "the node has got its `init`"
+        node = self.incarnation
+        return [
+            *self.roles.values(),
+            node.store,
+            node.rpcs,
+            node.duplicates,
+            node.encoder.last_id,
+            self._dispatcher.backlog,
+        ]
+
+
+class ModelMachine(Machine):
+    """Hosts a `ModelNode`, which has a clock of its own.
+
+    That clock stands still until a role reads it, so a loop that only sleeps and retries returns to the same state.
+    From then on, each timer that fires sets it to the time at which that timer was due.
+    """
+
+    node_class = ModelNode
+    node: ModelNode
+
+    def __init__(self, model: Model, name: str, message_ids: Iterator[int] | None = None) -> None:
+        super().__init__(model.scope, name, model.scope.settings)
+        self.model = model
+        self.reads_clock = False
+        self._message_ids = message_ids
+        self._now_ns = 0
+        self._due_ns: dict[Timer, int] = {}
+        self._random: _FixedRandom | None = None
+        self._lines: list[bytes] = []
+        self._observations: list[Observation] = []
+
+    def take(self, taken: Input) -> tuple[list[bytes], list[Observation]]:
+        """Apply an input. Return the node's messages to other nodes, and what checks could read."""
+        self._lines, self._observations = [], []
+        if taken == RESTART:
+            if self.incarnation >= 0:
+                self._observations.append(Observation("crash"))
+            self.restart()
+        elif taken == SYNC:
+            self.finish_sync()
+        elif taken <= FIRST_TIMER:
+            _, timer = self.timers()[FIRST_TIMER - taken]
+            if self.reads_clock:
+                self._now_ns = max(self._now_ns, self._due_ns[timer])
+            self.fire(timer)
+        else:
+            self.deliver(self._with_audit_id(self.model.lines[taken]))
+        return self._lines, self._observations
+
+    def fingerprint(self) -> bytes:
+        draws = self._random.draws if self._random else 0
+        lasting = [self.name, self.incarnation, self._now_ns, self.reads_clock, draws, *sorted(self.durable.items())]
+        if self.has_failed:
+            return fingerprint(lasting)
+        timers = [(timer, self._due_ns[timer]) for _, timer in self.timers()]
+        return fingerprint([*lasting, *self.node.state(), *timers, self.sync_waiters])
+
+    def random(self) -> Random:
+        self.model.draws_numbers = True
+        self._random = self._random or _FixedRandom(self.name)
+        return self._random
+
+    def now_ns(self) -> int:
+        return self._now_ns
+
+    def route(self, line: bytes) -> bytes | None:
+        if self._message_ids is not None:
+            line = _AUDIT_ID.sub(b"0", line)
+        envelope = decode_envelope(line)
+        if envelope.dest == self.name:
+            return line
+        if envelope.dest in self.scope.nodes:
+            if decode_header(envelope.body).type not in self.scope.table.lost:
+                self._lines.append(line)
+        elif observation := observation_in(envelope, self.scope):
+            self._observations.append(observation)
+        return None
+
+    def note_failure(self, why: str) -> None:
+        self._observations.append(Observation("exception", why))
+
+    def note_timer(self, timer: Timer) -> None:
+        self._due_ns[timer] = self._now_ns + timer_length_ns(timer)
+
+    def _with_audit_id(self, line: bytes) -> bytes:
+        if self._message_ids is None or decode_header(decode_envelope(line).body).msg_id != 0:
+            return line
+        return line.replace(b'"msg_id":0', b'"msg_id":%d' % next(self._message_ids), 1)
+
+
+class _FixedRandom(Random):
+    """Gives one value for each draw.
+
+    Every fraction is a half, so that a loop which sleeps for a random time returns to the same state. Whole numbers
+    differ from each other, because they may be IDs.
+    """
+
+    def __init__(self, node: str) -> None:
+        super().__init__(0)
+        self._node = node
+        self.draws = 0
+
+    def random(self) -> float:
+        return 0.5
+
+    def getrandbits(self, k: int, /) -> int:
+        self.draws += 1
+        return random_stream(self.draws, self._node).getrandbits(k)

@@ -1,0 +1,113 @@
+"""What `verify` searches: the nodes, the operations of the clients, and the bounds on everything that could go on for ever."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import NamedTuple
+
+import msgspec
+
+from chaosctl.experiment.model import MAX_VERIFY_BOUND, VerifyTable
+from chaosctl.node.host import Settings
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.subjects.pattern import PatternSubject
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.support.errors import BadInput
+
+
+class Bounds(NamedTuple):
+    """How often each thing may happen in one run, on all nodes together. `VerifyTable` explains the fields."""
+
+    timers: int = 0
+    crashes: int = 0
+    duplicates: int = 0
+    slow_syncs: int = 0
+
+    def growing(self) -> Iterator["Bounds"]:
+        """Yield the bounds from zero up to these, raising one field after the other by one."""
+        current = [0] * len(self)
+        yield Bounds(*current)
+        for level in range(1, max(self) + 1):
+            for field, limit in enumerate(self):
+                if level <= limit:
+                    current[field] = level
+                    yield Bounds(*current)
+
+
+class ClientRequest(NamedTuple):
+    """One operation of the script. Each has its own client, so the operations can happen in any order."""
+
+    client: str
+    node: str
+    invocation: Invocation
+    line: bytes
+
+
+class CannotVerify(Exception):
+    """The pattern does something that the search cannot follow. The message says what, and where."""
+
+
+class Scope:
+    """The small system that the search explores. Raises BadInput if `[verify]` asks for too many operations."""
+
+    def __init__(self, plan: Plan) -> None:
+        subject = plan.subject
+        assert isinstance(subject, PatternSubject), "only a pattern runs on the stepper"
+        self.plan = replace(plan, is_counterexample=True, origin=None)
+        self.pattern = subject.pattern
+        self.nodes = subject.nodes
+        self.input_count = 0
+        """How many inputs nodes have taken. The watchdog tells by it whether one of them computes for ever."""
+        self.table = plan.experiment.verify or VerifyTable()
+        self.settings = Settings(
+            placement={role: list(hosts) for role, hosts in subject.placement.items()},
+            options=subject.timeouts.node_options,
+            broken=plan.experiment.system.broken,
+        )
+        self.info = self.plan.describe_run(0, 0, is_simulated=True)
+
+        named = [getattr(self.table, name) for name in Bounds._fields]
+        self.has_named_bounds = any(bound is not None for bound in named)
+        self.limits = Bounds(*(bound or 0 for bound in named)) if self.has_named_bounds else self._tolerated_bounds()
+        """The bounds that the file names, or else the largest that the pattern claims to tolerate."""
+        self.requests = {request.client: request for request in self._requests()}
+        has_own_script = bool(plan.experiment.workload.script)
+        self.is_script_fixed = has_own_script or self.has_named_bounds or self.table.operations is not None
+        """Whether the search takes all requests from the start. Otherwise their number grows too."""
+
+    def may_duplicate(self, sender: str) -> bool:
+        """Return whether a message of this node or client may arrive twice."""
+        if sender in self.requests:
+            return "duplicate-request" in self.pattern.tolerates
+        return "duplicate" in self.pattern.tolerates or bool(self.table.duplicates)
+
+    def _requests(self) -> Iterator[ClientRequest]:
+        experiment, workload = self.plan.experiment, self.plan.workload
+        script = [
+            msgspec.structs.replace(workload.scripted(step.f, step.value), node=step.node)
+            for step in experiment.workload.script
+        ]
+        if not script:
+            script = workload.small_script()
+            if self.has_named_bounds and self.table.operations is None:
+                script = script[: workload.verified_operations]
+        if (self.table.operations or 0) > len(script):
+            raise BadInput(
+                f"{experiment.name}: verify.operations: the script has only {len(script)}. "
+                "Lower this number, or list the operations in workload.script."
+            )
+        for number, invocation in enumerate(script[: self.table.operations], 1):
+            assert invocation.node is not None, "each operation of a script names its node"
+            client = f"c{number}"
+            envelope = {"src": client, "dest": invocation.node, "body": workload.request(invocation) | {"msg_id": 1}}
+            yield ClientRequest(client, invocation.node, invocation, msgspec.json.encode(envelope))
+
+    def _tolerated_bounds(self) -> Bounds:
+        tolerates = set(self.pattern.tolerates)
+        # Only the protocol knows when a node has recovered, so each crash counts against the minority for good.
+        minority = (len(self.info.members) - 1) // 2 if "crash-minority" in tolerates else 0
+        return Bounds(
+            timers=MAX_VERIFY_BOUND,
+            crashes=MAX_VERIFY_BOUND if "crash-all" in tolerates else minority,
+            duplicates=MAX_VERIFY_BOUND if tolerates & {"duplicate", "duplicate-request"} else 0,
+            slow_syncs=MAX_VERIFY_BOUND if "slow-disk" in tolerates else 0,
+        )

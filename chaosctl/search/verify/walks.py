@@ -1,0 +1,123 @@
+"""Random walks: runs on live nodes in which each step is drawn, as in the simulation modes of TLC and Stateright.
+
+They prove nothing, but they go much deeper than the exhaustive search, draw other random numbers, and keep the message
+log for the checks that read it. A bug often needs much of one fault and none of another. So each walk first draws how
+likely each kind of step is (A. Groce et al., "Swarm Testing", 2012).
+"""
+
+from collections import Counter
+from random import Random
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.search.verify.exhaustive import Work
+from chaosctl.search.verify.live import LiveRun, SentMessage
+
+LENGTHS = (30, 60, 120, 240)
+STEPS_PER_TURN = 5
+
+
+class RandomWalk:
+    """Chooses the steps of one run. Most messages are *prompt*, and arrive before anything else is likely to happen."""
+
+    def __init__(self, run: LiveRun, random: Random) -> None:
+        self._run = run
+        self._random = random
+        self._left = Counter(run.scope.limits._asdict())
+        self._weights = {kind: 10 ** random.uniform(-2, -0.5) for kind in ("request", "late", "timers", "sync")}
+        self._weights |= {
+            kind: random.choice((0, 10 ** random.uniform(-2.5, -1))) for kind in ("crashes", "duplicates")
+        }
+        self._weights["prompt"] = 1.0
+        self._late_share = random.choice((0, 0.1, 0.25, 0.5))
+        self._slow_share = random.choice((0, 0, 0.1, 0.3))
+        self._partition_rate = random.choice((0, 0.03, 0.15))
+        self._favors_short_timers = random.choice((True, False))
+        self._isolated = ""
+        self._pools: dict[str, list[SentMessage]] = {"request": [], "prompt": [], "late": [], "duplicates": []}
+        self._known_count = 0
+
+    def walk(self) -> Work[None]:
+        """Take steps until the walk has its length, or nothing more can happen."""
+        with self._run:
+            for number in range(self._random.choice(LENGTHS)):
+                self._sort_new_messages()
+                kinds = self._possible_kinds()
+                if not kinds:
+                    return
+                (kind,) = self._random.choices(kinds, [self._weights[kind] for kind in kinds])
+                self._left[kind] -= 1
+                if step := self._step_of(kind):
+                    self._take(step)
+                if number % STEPS_PER_TURN == 0:
+                    yield
+
+    def _sort_new_messages(self) -> None:
+        random, scope = self._random, self._run.scope
+        if random.random() < self._partition_rate:
+            self._isolated = random.choice(("", *scope.nodes))
+        for message in self._run.messages[self._known_count :]:
+            if message.step.sender in scope.requests:
+                pool = "request"
+            elif self._isolated in (message.step.sender, message.step.node) or random.random() < self._late_share:
+                pool = "late"
+            else:
+                pool = "prompt"
+            self._pools[pool].append(message)
+        self._known_count = len(self._run.messages)
+
+    def _possible_kinds(self) -> list[str]:
+        machines = self._run.machines.values()
+        kinds = [kind for kind in ("request", "prompt", "late") if self._pools[kind]]
+        if any(machine.is_syncing for machine in machines):
+            kinds.append("sync")
+        if self._left["timers"] and any(machine.scheduler.timers for machine in machines):
+            kinds.append("timers")
+        if self._left["duplicates"] and self._pools["duplicates"]:
+            kinds.append("duplicates")
+        if self._left["crashes"] and kinds:
+            kinds.append("crashes")
+        return [kind for kind in kinds if self._weights[kind]]
+
+    def _step_of(self, kind: str) -> Step | None:
+        random, run = self._random, self._run
+        if kind == "timers":
+            return self._timer_step()
+        if kind == "sync":
+            return Step(random.choice([node for node, machine in run.machines.items() if machine.is_syncing]), "sync")
+        if kind == "crashes":  # A node that has just acted has the most to forget.
+            return Step(
+                random.choice([random.choice(run.scope.nodes), *(step.node for step in run.steps[-2:])]), "crash"
+            )
+        pool = self._pools[kind]
+        message = pool.pop(random.randrange(len(pool)))
+        if run.scope.may_duplicate(message.step.sender):
+            self._pools["duplicates"].append(message)
+        return message.step
+
+    def _timer_step(self) -> Step | None:
+        steps, weights = [], []
+        for node, machine in self._run.machines.items():
+            earlier: Counter[str] = Counter()
+            for function, timer in machine.timers():
+                steps.append(Step(node, "timer", function, nth=earlier[function]))
+                weights.append(1 / (abs(timer.seconds) + 0.001) if self._favors_short_timers else 1)
+                earlier[function] += 1
+        return self._random.choices(steps, weights)[0] if steps else None
+
+    def _take(self, step: Step) -> None:
+        """Take a step. Now and then, one of its syncs is slow, or a crash cuts it off."""
+        random = self._random
+        may_crash = self._left["crashes"] and self._weights["crashes"]
+        if random.random() >= self._slow_share or not (self._left["slow_syncs"] or may_crash):
+            self._run.take(step)
+            return
+        self._run.take(replace(step, syncs=random.choice((0, 0, 1))))
+        if self._run.steps[-1].syncs is None:
+            return
+        if may_crash and (not self._left["slow_syncs"] or random.choice((True, False, False))):
+            self._left["crashes"] -= 1
+            self._run.take(Step(step.node, "crash"))
+        else:
+            self._left["slow_syncs"] -= 1
