@@ -49,6 +49,7 @@ class AuditedWorkload(Workload):
     """Base class with the audits. A subclass adds one kind of transaction, whose result is its value."""
 
     idempotent = frozenset({"audit"})
+    verified_operations = 1
 
     @property
     def audited_nodes(self) -> tuple[str, ...]:

@@ -84,6 +84,7 @@ class Leadership(Workload):
 
     operations = ("who-leads",)
     idempotent = frozenset({"who-leads"})
+    verified_operations = 0  # Nodes elect without being asked.
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         return Outcome("ok", {"leader": str(reply["leader"]), "term": require_int(reply["term"])})

@@ -146,6 +146,8 @@ class Workload:
 
     swarm: ClassVar[dict[str, list[Any]]] = {}
     """Values that `sweep --swarm` tries for its options, as in `Pattern.swarm`."""
+    verified_operations: ClassVar[int] = 2
+    """How many operations of `small_script` are verified if `[verify]` names bounds, but not `operations`."""
 
     def __post_init__(self) -> None:
         """Set up the state of a subclass."""
