@@ -42,11 +42,13 @@ class Timing(Enum):
     checks can decide there, and which runs they can tell apart.
     """
 
-    NODE_ORDER = auto()
-    """Each node's own order of events, requests and replies.
+    NO_ORDER = auto()
+    """It is enough to know what has happened so far, as for two leaders of one term.
 
-    That is enough for "Y needs an earlier X on another node" too, because some prefix then has Y without X.
+    That covers "Y needs an earlier X" too, because some prefix then has Y without X.
     """
+    NODE_ORDER = auto()
+    """Each node's own order of events, requests and replies, as in "a term never decreases"."""
     GLOBAL_ORDER = auto()
     """Also the order across nodes and clients, as in "a read sees each write that ended before it began"."""
     TRUE_TIMES = auto()

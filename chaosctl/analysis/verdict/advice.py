@@ -50,6 +50,8 @@ MAX_ERROR_CHARS = 200
 
 def too_few_operations(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the operations which the check compares did not occur. Advise how to get them."""
+    if recording.info.is_counterexample:  # No advice on load or duration fits it.
+        return untested(why, **counts)
     return _untested_with_advice(recording, why, advice_for_more_operations(recording), counts)
 
 

@@ -117,7 +117,7 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
 def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
     """Return the checks that can find a violation in the beginning of a run whose times are made up."""
     names = dict.fromkeys([*check_names, *([] if info.tolerates_exits else ["no-exceptions"])])
-    return [name for name in names if timing_of(load_check(name)) in (Timing.NODE_ORDER, Timing.GLOBAL_ORDER)]
+    return [name for name in names if timing_of(load_check(name)) not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)]
 
 
 def _judge_counterexample(

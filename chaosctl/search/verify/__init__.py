@@ -29,7 +29,7 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.runtimes.guard import GUARD
 from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
 from chaosctl.search.verify.counterexample import JudgedRun, judged_run, shrinking, steps_of
-from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Path, Work
+from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Trace, Work
 from chaosctl.search.verify.fingerprint import SharedVariables
 from chaosctl.search.verify.live import LiveRun
 from chaosctl.search.verify.model import Model
@@ -190,7 +190,7 @@ class Verification:
             if (yield from search.run(self._confirm)):
                 return search
 
-    def _confirm(self, violated: frozenset[str], find_path: Work[Path]) -> Work[None]:
+    def _confirm(self, violated: frozenset[str], find_path: Work[Trace]) -> Work[None]:
         """Repeat a violation of the model on live nodes. If that fails too often, raise CannotVerify."""
         if not self._is_of_interest(violated, "model"):
             return

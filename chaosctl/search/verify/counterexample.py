@@ -17,7 +17,7 @@ from chaosctl.analysis.verdict import decide
 from chaosctl.runner.cluster.router import decode_envelope
 from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunStatus
-from chaosctl.search.verify import exhaustive
+from chaosctl.search.verify.exhaustive import Trace
 from chaosctl.search.verify.live import LiveRun, delivery_of
 from chaosctl.search.verify.model import FIRST_TIMER, RESTART, SYNC, Model
 from chaosctl.search.verify.observations import Judge
@@ -46,7 +46,7 @@ def judged_run(scope: Scope, judge: Judge, seed: int, steps: Sequence[Step]) -> 
     return JudgedRun(seed, run.steps, judgement.violated)
 
 
-def steps_of(model: Model, path: exhaustive.Path) -> list[Step]:
+def steps_of(model: Model, path: Trace) -> list[Step]:
     """Return the steps with which live nodes follow a path through the model."""
     copies: Counter[Step] = Counter()
     deliveries: defaultdict[int, list[Step]] = defaultdict(list)  # Equal messages are only one in the model.
@@ -76,7 +76,7 @@ def steps_of(model: Model, path: exhaustive.Path) -> list[Step]:
                 *earlier, function = state.timers[: FIRST_TIMER - taken + 1]
                 step = Step(state.node, "timer", function, nth=earlier.count(function))
             steps.append(msgspec.structs.replace(step, syncs=syncs))
-            state, messages, _ = state.reactions[taken]
+            state, messages, *_ = state.reactions[taken]
             note_sent(messages)
     return steps[len(model.scope.nodes) :]  # A live run begins with nodes that have started.
 

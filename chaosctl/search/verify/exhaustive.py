@@ -20,8 +20,10 @@ each level when it is done (the sweep-line method). The first violation that it 
 
 from collections import defaultdict
 from collections.abc import Callable, Generator, Iterator
+from functools import cache
 from typing import NamedTuple, TypeVar
 
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.search.verify.machine import check_sync_count
 from chaosctl.search.verify.model import FIRST_TIMER, RESTART, SYNC, Input, Model, NodeState
@@ -68,6 +70,13 @@ The debt is what the way there has cost beyond the cheapest way to make the same
 Effect = tuple[int, tuple[Observation, ...]]
 """What others can see of a move: the new messages, and the observations."""
 
+History = tuple[int, ...]
+"""All that the checks can tell about a run. It has a part for each `Timing`, with what the checks of that timing read.
+
+First is the set of the moves' observations, as bits. Then comes the number of a sequence across nodes, and one for the
+sequence of each node.
+"""
+
 
 class Move(NamedTuple):
     effect: Effect
@@ -79,8 +88,7 @@ class State(NamedTuple):
     """A state of the search, with the move of one node that has led to it."""
 
     sent: int
-    history: tuple[int, ...]
-    """A number for the observations of each node in order, and one for those whose order across nodes matters."""
+    history: History
     candidates: tuple[frozenset[Candidate], ...]
     budget: Cost
     before: "State | None" = None
@@ -92,7 +100,7 @@ class State(NamedTuple):
         return _fits(other.budget, self.budget) and all(map(frozenset.issuperset, self.candidates, other.candidates))
 
 
-Path = list[tuple[NodeState, tuple[Input, ...]]]
+Trace = list[tuple[NodeState, tuple[Input, ...]]]
 """The transitions of one run, each as the state of its node before, and the inputs."""
 
 _Links = dict[Candidate, tuple[Candidate, Transition] | None]
@@ -105,25 +113,30 @@ class Memo:
     def __init__(self, model: Model, judge: Judge) -> None:
         self.model = model
         self.judge = judge
-        self.reads = judge.reads, judge.global_reads
-        self.judgements: dict[tuple[int, ...], Judgement] = {}
-        self._history_numbers: dict[tuple[int, int, Observation], int] = {}
+        self.reads = dict(judge.reads)
+        self.judgements: dict[object, Judgement] = {}
+        self._is_in_global_order = cache(self.reads[Timing.GLOBAL_ORDER].includes)
+        self._is_in_node_order = cache(self.reads[Timing.NODE_ORDER].includes)
+        self._move_bits: dict[tuple[int, tuple[Observation, ...], int], int] = {}
+        self._sequences: dict[tuple[int, int, Observation], int] = {}
         self._transitions: dict[tuple[NodeState, Cost], tuple[int, list[Transition]]] = {}
 
     @property
     def is_stale(self) -> bool:
-        return self.reads != (self.judge.reads, self.judge.global_reads)
+        return self.reads != self.judge.reads
 
-    def extended(self, history: tuple[int, ...], node: int, observations: tuple[Observation, ...]) -> tuple[int, ...]:
-        """Return a `State.history` after these observations of a node."""
-        _, global_reads = self.reads
-        numbers = self._history_numbers
-        parts = list(history)
+    def extended(self, history: History, node: int, observations: tuple[Observation, ...]) -> History:
+        """Return the history after a move of a node with these observations."""
+        moves, global_order, *node_orders = history
         for observation in observations:
-            is_global = global_reads is not None and global_reads.includes(observation)
-            for part in (node, -1) if is_global else (node,):
-                parts[part] = numbers.setdefault((parts[part], node, observation), len(numbers) + 1)
-        return tuple(parts)
+            if self._is_in_global_order(observation):
+                global_order = self._number_of(global_order, node, observation)
+            if self._is_in_node_order(observation):
+                node_orders[node] = self._number_of(node_orders[node], node, observation)
+        copy = 0
+        while moves >> (bit := self._move_bits.setdefault((node, observations, copy), len(self._move_bits))) & 1:
+            copy += 1
+        return (moves | 1 << bit, global_order, *node_orders)
 
     def transitions(self, state: NodeState, inbox: int, budget: Cost) -> Work[list[Transition]]:
         """Return all that a node can do with these messages. The list may have more, for other messages or budgets."""
@@ -147,8 +160,14 @@ class Memo:
     def start_of(self, node: str) -> Transition:
         return next(self._endings(Transition((), 0, self.model.unstarted[node], 0, (), 0), RESTART, budget=0))
 
+    def _number_of(self, before: int, node: int, observation: Observation) -> int:
+        """Return the number of the sequence that consists of the one `before`, and then this observation."""
+        return self._sequences.setdefault((before, node, observation), len(self._sequences) + 1)
+
     def _with_effect(self, state: NodeState, taken: Input, budget: Cost) -> Iterator[Transition]:
         """Yield the transitions that begin with an input, except for one that does nothing at all."""
+        if self.model.scope.table.reductions and self.model.react(state, taken).only_ends_a_task:
+            return
         nothing_yet = Transition((), 1 << taken if taken >= 0 else 0, state, 0, (), CRASH if taken == RESTART else 0)
         for transition in self._endings(nothing_yet, taken, budget):
             if transition.after is not state or transition.observations:
@@ -159,8 +178,8 @@ class Memo:
     def _endings(self, so_far: Transition, taken: Input, budget: Cost) -> Iterator[Transition]:
         """Apply an input. If that starts a sync, it may finish at once, be slow, or be cut off by a crash."""
         check_sync_count(so_far.after.node, len(so_far.inputs))
-        after, messages, observations = self.model.react(so_far.after, taken)
-        reads, _ = self.reads
+        after, messages, observations, _ = self.model.react(so_far.after, taken)
+        reads = self.reads[Timing.NO_ORDER]
         done = so_far._replace(
             inputs=(*so_far.inputs, taken),
             after=after,
@@ -200,10 +219,11 @@ class ExhaustiveSearch:
         self._starts = [memo.start_of(node) for node in self._nodes]
         self._moves: dict[tuple[frozenset[Candidate], int, Cost], list[Move]] = {}
         self._sets: dict[frozenset[Candidate], frozenset[Candidate]] = {}
+        self._affordable = cache(_affordable)
         self._levels: defaultdict[int, dict[object, list[State]]] = defaultdict(dict)
         self._queues: defaultdict[int, list[tuple[State, list[State]]]] = defaultdict(list)
 
-    def run(self, on_violation: Callable[[frozenset[str], Work[Path]], Work[None]]) -> Work[bool]:
+    def run(self, on_violation: Callable[[frozenset[str], Work[Trace]], Work[None]]) -> Work[bool]:
         """Visit all states, and return True. Return False as soon as the memo is stale. Raises CannotVerify.
 
         `on_violation` gets the violated checks of a state, and the work that finds the path to it.
@@ -214,16 +234,12 @@ class ExhaustiveSearch:
             for state, uncovered in self._queues[level]:
                 if not any(state is each for each in uncovered):
                     continue
-                judgement = self._memo.judgements.get(state.history)
-                if judgement is None:
-                    judgement = self._memo.judgements[state.history] = self._judge(state)
-                    yield
+                violated = yield from self._violated_in(state)
                 if self._memo.is_stale:
                     return False
-                self.passed |= judgement.passed
-                if judgement.violated:
-                    self.violated |= judgement.violated
-                    yield from on_violation(judgement.violated, self._path_to(state))
+                if violated:
+                    self.violated |= violated
+                    yield from on_violation(violated, self._path_to(state))
                 for after in (yield from self._successors(state)):
                     sent, observations = after.effect
                     self._add(level + sent.bit_count() + len(observations), after)
@@ -232,7 +248,7 @@ class ExhaustiveSearch:
         return True
 
     def _first_state(self) -> State:
-        sent, history = self._requests, (0,) * (len(self._nodes) + 1)
+        sent, history = self._requests, (0,) * (len(self._nodes) + 2)
         for node, start in enumerate(self._starts):
             sent |= start.sent
             history = self._memo.extended(history, node, start.observations)
@@ -270,7 +286,10 @@ class ExhaustiveSearch:
         sent, observations = move.effect
         history = self._memo.extended(state.history, node, observations) if observations else state.history
         candidates = (*state.candidates[:node], move.candidates, *state.candidates[node + 1 :])
-        return State(state.sent | sent, history, candidates, state.budget - move.cost, state, node, move.effect)
+        budget = state.budget - move.cost
+        if move.cost:
+            candidates = tuple(self._affordable(each, budget) for each in candidates)
+        return State(state.sent | sent, history, candidates, budget, state, node, move.effect)
 
     def _find_moves(self, state: State, node: int) -> Work[list[Move]]:
         """Return one move for each effect that a node can have, and each cheapest way to have it: reduction 2."""
@@ -291,7 +310,7 @@ class ExhaustiveSearch:
         """Return the candidates that a node can reach silently, and those after one visible transition: reduction 1."""
         inbox = state.sent & self._model.inboxes[self._nodes[node]]
         unsent = ~state.sent
-        queue = sorted((each for each in state.candidates[node] if _fits(each[2], state.budget)), key=_simplest_first)
+        queue = sorted(state.candidates[node], key=_simplest_first)
         silent: _Links = dict.fromkeys(queue)
         ends_by_effect: defaultdict[Effect, _Links] = defaultdict(dict)
         for number, candidate in enumerate(queue, 1):
@@ -327,6 +346,19 @@ class ExhaustiveSearch:
             had &= self._requests | arrives_once  # Senders retry, so a restarted node gets its messages again for free.
         return (after, had, debt + cost), observations
 
+    def _violated_in(self, state: State) -> Work[frozenset[str]]:
+        """Return the violated checks. The checks run only if the history is new in the eyes of some of them."""
+        memo, history = self._memo, state.history
+        views = history[1:2], history[1:], history[0]  # In the order of `Judge.reads`.
+        if not all(view in memo.judgements for view in views):
+            whole = self._judge(state)
+            for view, names in zip(views, memo.judge.names_by_timing.values(), strict=True):
+                memo.judgements[view] = whole.of(names)
+            yield
+        judgements = [memo.judgements[view] for view in views]
+        self.passed.update(*(each.passed for each in judgements))
+        return frozenset[str]().union(*(each.violated for each in judgements))
+
     def _judge(self, last: State) -> Judgement:
         log = RunLog(self._model.scope, Recorder.in_memory())
         steps = [(node, start.observations) for node, start in enumerate(self._starts)]
@@ -337,10 +369,10 @@ class ExhaustiveSearch:
                 log.add(self._nodes[node], observation)
         return self._memo.judge.judge(log.finish(), has_messages=False)
 
-    def _path_to(self, last: State) -> Work[Path]:
+    def _path_to(self, last: State) -> Work[Trace]:
         """Choose one candidate of each node, and follow them back through the moves."""
         chosen = [min(candidates, key=_simplest_first) for candidates in last.candidates]
-        backwards: Path = []
+        backwards: Trace = []
         for state, before in _way_back(last):
             silent, ends_by_effect = yield from self._explore_node(before, state.mover)
             after, had, debt = chosen[state.mover]
@@ -352,6 +384,10 @@ class ExhaustiveSearch:
                 link = silent[candidate]
         starts = [(self._model.unstarted[start.after.node], start.inputs) for start in self._starts]
         return starts + backwards[::-1]
+
+
+def _affordable(candidates: frozenset[Candidate], budget: Cost) -> frozenset[Candidate]:
+    return frozenset((state, had, debt) for state, had, debt in candidates if _fits(debt, budget))
 
 
 def _way_back(state: State) -> Iterator[tuple[State, State]]:

@@ -41,6 +41,7 @@ from chaosctl.node.requests import DuplicateFilter
 from chaosctl.node.stepper import Stepper
 from chaosctl.node.store import NodeStore, RoleStore
 from chaosctl.node.tables import Tables
+from chaosctl.node.wire import encode
 from chaosctl.search.verify.machine import Machine
 from chaosctl.search.verify.scope import CannotVerify, Scope
 from chaosctl.support.error_messages import user_files
@@ -290,7 +291,5 @@ _PARTS_BY_TYPE: dict[type, _PartsOf] = {
 
 
 def _in_key_order(value: object) -> object:
-    """Return a dict as sorted pairs, without the empty dicts that a lookup leaves in it, and anything else as it is."""
-    if not isinstance(value, dict):
-        return value
-    return tuple((key, _in_key_order(item)) for key, item in sorted(value.items()) if item != {})
+    """Return a dict as sorted JSON, without the empty dicts that a lookup leaves in it, and anything else as it is."""
+    return encode({key: item for key, item in value.items() if item != {}}) if isinstance(value, dict) else value

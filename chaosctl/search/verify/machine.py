@@ -158,7 +158,7 @@ class Machine:
         except (CannotVerify, MemoryError):
             raise
         except Exception as error:  # A role may raise anything, and the run that leads to it is a counterexample.
-            return summarize(error)
+            return f"raised {summarize(error)}"
         return ""
 
 

@@ -21,7 +21,7 @@ from chaosctl.node.messages import Message, Request
 from chaosctl.node.node import Node
 from chaosctl.node.seeds import random_stream
 from chaosctl.node.stepper import Timer
-from chaosctl.node.wire import tag_of
+from chaosctl.node.wire import encode, tag_of
 from chaosctl.runner.cluster.router import decode_envelope, decode_header
 from chaosctl.search.verify.fingerprint import fingerprint
 from chaosctl.search.verify.machine import Machine, timer_length_ns
@@ -44,12 +44,13 @@ _AUDIT_ID = re.compile(rb"77000000000\d\d\d")
 class NodeState:
     """A state of one node, with the reactions to the inputs that were tried in it."""
 
-    __slots__ = ("inputs", "is_syncing", "node", "reactions", "timers", "wait_count")
+    __slots__ = ("inputs", "is_syncing", "lasting", "node", "reactions", "timers", "wait_count")
 
-    def __init__(self, machine: Machine, inputs: tuple[Input, ...]) -> None:
+    def __init__(self, machine: "ModelMachine", inputs: tuple[Input, ...]) -> None:
         self.node = machine.name
         self.inputs = inputs
         """One way to get here."""
+        self.lasting = machine.lasting_fingerprint()
         self.is_syncing = machine.is_syncing
         self.timers = tuple(function for function, _ in machine.timers())
         """The function that waits for each timer."""
@@ -63,6 +64,8 @@ class Reaction(NamedTuple):
     after: NodeState
     messages: tuple[int, ...]
     observations: tuple[Observation, ...]
+    only_ends_a_task: bool
+    """Whether a timer woke a task that found nothing left to do. The node can do no more than if the task slept on."""
 
 
 class Model:
@@ -81,6 +84,7 @@ class Model:
         self.unstarted = {node: NodeState(ModelMachine(self, node), ()) for node in scope.nodes}
         self._numbers: dict[bytes, int] = {}
         self._states: dict[bytes, NodeState] = {}
+        self._restarts: dict[bytes, Reaction] = {}
         self._last_used: tuple[NodeState, ModelMachine] | None = None
         for request in scope.requests.values():
             self._number_of(request.line)
@@ -89,15 +93,13 @@ class Model:
         """Return what a node does with an input, and run its code if that is not known yet. Raises CannotVerify."""
         if taken in state.reactions:
             return state.reactions[taken]
-        machine = self._machine_in(state)
-        lines, observations = machine.take(taken)
-        key = machine.fingerprint()
-        if key not in self._states:
-            self._states[key] = NodeState(machine, (*state.inputs, taken))
-        reaction = Reaction(self._states[key], tuple(map(self._number_of, lines)), tuple(observations))
-        state.reactions[taken] = reaction
-        self._last_used = reaction.after, machine
-        return reaction
+        if taken != RESTART:
+            state.reactions[taken] = self._try(state, taken)
+        else:
+            if state.lasting not in self._restarts:
+                self._restarts[state.lasting] = self._try(state, taken)
+            state.reactions[taken] = self._restarts[state.lasting]
+        return state.reactions[taken]
 
     def audit(self, node: str, random: Random) -> None:
         """Give a new node random inputs with known reactions, and raise CannotVerify if it reacts differently.
@@ -125,6 +127,17 @@ class Model:
         if self._last_used is not None:
             self._last_used[1].close()
         self._last_used = None
+
+    def _try(self, state: NodeState, taken: Input) -> Reaction:
+        machine = self._machine_in(state)
+        without_timer = machine.fingerprint(without=taken) if taken <= FIRST_TIMER else None
+        lines, observations = machine.take(taken)
+        key = machine.fingerprint()
+        if key not in self._states:
+            self._states[key] = NodeState(machine, (*state.inputs, taken))
+        self._last_used = self._states[key], machine
+        only_ends_a_task = key == without_timer and not lines and not observations
+        return Reaction(self._states[key], tuple(map(self._number_of, lines)), tuple(observations), only_ends_a_task)
 
     def _machine_in(self, wanted: NodeState) -> "ModelMachine":
         """Return a node in this state. The last one often is, because most messages are stale and change nothing."""
@@ -192,6 +205,7 @@ class ModelCalls(RoleCalls):
             "type": "event",
             "event": event if isinstance(event, str) else tag_of(type(event)),
             "role": self._role,
+            "incarnation": node.number,  # Checks can tell it from the ID of a real event.
             "fields": fields if isinstance(event, str) else fields_of(event),
             "durable": durable,
             "ahead_of_disk": not durable and node.store.is_ahead_of_disk(),
@@ -264,13 +278,20 @@ class ModelMachine(Machine):
             self.deliver(self._with_audit_id(self.model.lines[taken]))
         return self._lines, self._observations
 
-    def fingerprint(self) -> bytes:
-        draws = self._random.draws if self._random else 0
-        lasting = [self.name, self.incarnation, self._now_ns, self.reads_clock, draws, *sorted(self.durable.items())]
+    def fingerprint(self, without: Input | None = None) -> bytes:
+        """Return the fingerprint of the node, or the one that it would have `without` a timer and its task."""
         if self.has_failed:
-            return fingerprint(lasting)
-        timers = [(timer, self._due_ns[timer]) for _, timer in self.timers()]
-        return fingerprint([*lasting, *self.node.state(), *timers, self.sync_waiters])
+            return self.lasting_fingerprint()
+        roots = [self.lasting_fingerprint(), *self.node.state(), self.sync_waiters]
+        for number, (_, timer) in enumerate(self.timers()):
+            if FIRST_TIMER - number != without:
+                roots += timer, self._due_ns[timer]
+        return fingerprint(roots)
+
+    def lasting_fingerprint(self) -> bytes:
+        """Return the fingerprint of what survives a crash."""
+        draws = self._random.draws if self._random else 0
+        return fingerprint([self.name, self.incarnation, self._now_ns, self.reads_clock, draws, encode(self.durable)])
 
     def random(self) -> Random:
         self.model.draws_numbers = True

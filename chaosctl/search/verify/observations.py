@@ -1,7 +1,6 @@
 """Turns what the nodes of a search did into a `Recording`, and holds that against the experiment's checks."""
 
-from collections.abc import Iterator
-from functools import partial
+from functools import cache, cached_property, partial
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -12,7 +11,7 @@ from chaosctl.analysis.history.event_types.runner import Died, Exited, Killed, R
 from chaosctl.analysis.history.events import EventName, names_read
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
+from chaosctl.analysis.history.records import EventRow, FaultRow
 from chaosctl.analysis.verdict.decide import checks_of_prefix, run_check
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.node.messages import RUNNER
@@ -27,6 +26,12 @@ from chaosctl.support.units import NS_PER_MS
 
 STEP_NS = NS_PER_MS
 """The time between two steps. It is made up, because the search chooses only their order."""
+
+_RUNNER_EVENTS: dict[str, tuple[type[RunnerEvent], ...]] = {
+    "crash": (Killed, Exited, Started),
+    "ready": (Ready,),
+    "exception": (Died,),
+}
 
 _decode_event = msgspec.json.Decoder(EventReport).decode
 
@@ -146,83 +151,94 @@ class Judgement(NamedTuple):
     violated: frozenset[str]
     passed: frozenset[str]
 
+    def of(self, names: list[str]) -> "Judgement":
+        """Return the part about these checks."""
+        return _shared_judgement(self.violated.intersection(names), self.passed.intersection(names))
+
+
+_shared_judgement = cache(Judgement)  # A search keeps very many, of which few differ.
+
 
 class Reads(NamedTuple):
-    """The events that some checks have asked for."""
+    """What some checks have read: events by their names, and whole logs by their attributes of `Recording`."""
 
     names: frozenset[EventName] = frozenset()
-    has_all: bool = False
-    """Whether a check has gone through `Recording.events` itself."""
+    logs: frozenset[str] = frozenset()
 
     def includes(self, observation: Observation) -> bool:
-        if self.has_all or observation.kind in ("request", "answer"):
+        kind = observation.kind
+        if kind in ("request", "answer"):
+            return "operations" in self.logs
+        if "events" in self.logs or (kind == "crash" and "faults" in self.logs):
             return True
-        if observation.kind == "event":
+        if kind == "event":
             return (observation.name, False) in self.names
-        return any(name.from_runner for name in self.names)
+        return any((event.event_name(), True) in self.names for event in _RUNNER_EVENTS[kind])
 
 
 class Judge:
     """Runs the checks that can decide on a run which has not ended, and notes what they read.
 
-    A check is a pure function. So it gives one result for all runs that agree in what it has read, and the search has
-    to judge only one of them.
+    A check is a pure function. So it gives one result for all runs that agree in what it has read, and in as much of
+    the order as its `Timing` says. The search has to judge only one of them.
     """
 
     def __init__(self, scope: Scope) -> None:
-        names = checks_of_prefix(scope.plan.subject.check_names, scope.info)
-        self.checks = {name: load_check(name) for name in names}
-        self._global_names = [name for name in names if timing_of(self.checks[name]) is Timing.GLOBAL_ORDER]
-        self._other_names = [name for name in names if name not in self._global_names]
-        self.reads = Reads()
-        """What any check has read so far."""
-        self.global_reads = Reads() if self._global_names else None
-        """What the checks have read that need the order across nodes. None if there is no such check."""
+        self.checks = {name: load_check(name) for name in checks_of_prefix(scope.plan.subject.check_names, scope.info)}
+        self.reads = dict.fromkeys((Timing.GLOBAL_ORDER, Timing.NODE_ORDER, Timing.NO_ORDER), Reads())
+        """What the checks of each timing have read so far. Each includes the one before, whose caches it shares."""
         self.message_readers: set[str] = set()
         """The checks that have read the message log, which only a run on live nodes has."""
         self.misfits: dict[str, str] = {}
         """Why a check could not read a recording, by its name."""
+        self.names_by_timing = {
+            timing: [name for name, check in self.checks.items() if timing_of(check) is timing] for timing in self.reads
+        }
 
-    def judge(self, recording: Recording, *, has_messages: bool) -> Judgement:
+    def judge(self, rows: Recording, *, has_messages: bool) -> Judgement:
         """Return what the checks say. Raises the exception of a check that the user wrote."""
+        recording = _WatchedRecording(rows.info, rows.operations, rows.events, rows.faults, rows.messages)
         asked_for = names_read(recording)
-        watched = _WatchedRows(recording)
-        verdicts = {name: self._verdict(name, recording, watched) for name in self._global_names}
-        if self.global_reads is not None:
-            self.global_reads = watched.added_to(self.global_reads, asked_for)
-        verdicts |= {name: self._verdict(name, recording, watched) for name in self._other_names}
-        self.reads = watched.added_to(self.reads, asked_for)
+        logs_read = recording.logs_read
+        logs_read.clear()  # So far, only the index has read the events.
 
-        valid = [name for name in verdicts if has_messages or name not in self.message_readers]
-        return Judgement(
-            violated=frozenset(name for name in valid if verdicts[name] is Verdict.FAIL),
-            passed=frozenset(name for name in valid if verdicts[name] is Verdict.PASS),
-        )
+        violated, passed = set(), set()
+        for timing, names in self.names_by_timing.items():
+            for name in names:
+                result = run_check(name, self.checks[name], recording, partial(self.misfits.setdefault, name))
+                if "messages" in logs_read:
+                    logs_read.remove("messages")
+                    self.message_readers.add(name)
+                if name in self.message_readers and not has_messages:
+                    continue
+                if result.result is Verdict.FAIL and not result.overdue:  # What is overdue may still happen.
+                    violated.add(name)
+                elif result.result is Verdict.PASS and (not result.counts or any(result.counts.values())):
+                    passed.add(name)
+            self.reads[timing] = Reads(self.reads[timing].names | asked_for, self.reads[timing].logs | logs_read)
+        return Judgement(frozenset(violated), frozenset(passed))
 
-    def _verdict(self, name: str, recording: Recording, watched: "_WatchedRows") -> Verdict:
-        watched.were_messages_read = False
-        result = run_check(name, self.checks[name], recording, partial(self.misfits.setdefault, name))
-        if watched.were_messages_read:
-            self.message_readers.add(name)
-        return Verdict.UNKNOWN if result.overdue else result.result  # What is overdue may still happen.
+
+class _WatchedLog:
+    """An attribute of a recording that notes when it is read."""
+
+    def __set_name__(self, _owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, recording: "_WatchedRecording", _owner: type) -> Any:
+        recording.logs_read.add(self._name)
+        return vars(recording)[self._name]
+
+    def __set__(self, recording: "_WatchedRecording", rows: object) -> None:
+        vars(recording)[self._name] = rows
 
 
-class _WatchedRows:
-    """Takes the place of the events and the messages of a recording, to notice who goes through them."""
+class _WatchedRecording(Recording):
+    operations: Any = _WatchedLog()
+    events: Any = _WatchedLog()
+    faults: Any = _WatchedLog()
+    messages: Any = _WatchedLog()
 
-    def __init__(self, recording: Recording) -> None:
-        self.were_messages_read = False
-        self._were_events_read = False
-        self._events, self._messages = recording.events, recording.messages
-        recording.events, recording.messages = self, self._read_messages
-
-    def __iter__(self) -> Iterator[EventRow]:
-        self._were_events_read = True
-        return iter(self._events)
-
-    def added_to(self, earlier: Reads, names: set[EventName]) -> Reads:
-        return Reads(earlier.names | names, earlier.has_all or self._were_events_read)
-
-    def _read_messages(self) -> Iterator[MessageRow]:
-        self.were_messages_read = True
-        return self._messages()
+    @cached_property
+    def logs_read(self) -> set[str]:
+        return set()

@@ -21,11 +21,11 @@ def test_a_check_without_a_timing_gets_the_order_across_nodes():
 
 
 def test_a_timing_of_another_type_is_refused():
-    with pytest.raises(BadInput, match=r"must be one of Timing\.NODE_ORDER"):
+    with pytest.raises(BadInput, match=r"must be one of Timing\.NO_ORDER"):
         timing_of(SimpleNamespace(timing="node"))
 
 
 def test_an_exception_is_a_violation_and_a_crash_is_none():
-    assert RecordingBuilder("!n2 killed").check("no-exceptions").result == "pass"
+    assert RecordingBuilder("!n2 started\n!n2 killed").check("no-exceptions").result == "pass"
     result = RecordingBuilder("!n2 died why=raised").check("no-exceptions")
     assert (result.result, result.why) == ("fail", "n2 raised.")

@@ -49,7 +49,7 @@ from chaosctl.node.messages import RUNNER
 class ElectionSafety:
     """At most one node leads in each term."""
 
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = (Reported("became_leader"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -67,7 +67,7 @@ class ElectionSafety:
 class OneVoteATerm:
     """A node votes for one candidate per term, also after a restart."""
 
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = (Reported("voted"),)
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -63,7 +63,7 @@ class LogAgreement:
 class LogMatching:
     """If two logs have an entry with the same index and term, all earlier entries are equal."""
 
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = (Reported("appended"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -96,11 +96,12 @@ class LeaderCompleteness:
         assert info.quorum is not None, "guaranteed by `needs`"
         # An experiment with elections but no log can declare, in the option `behind`, which nodes lack an entry.
         behind = set(info.options.get("behind", ())) & set(info.nodes)
+        leader_count = len(events_of(recording, BecameLeader))
         return (
             _find_leader_without_entry(recording)
             or _find_premature_commit(recording, info.quorum)
             or _find_leader_from_behind(recording, behind, info.quorum)
-            or passed("Every new leader had all committed entries.", behind=len(behind))
+            or passed("Every new leader had all committed entries.", leaders=leader_count, behind=len(behind))
         )
 
 

@@ -77,7 +77,7 @@ class PromiseKept:
 class OneValueABallot:
     """A ballot belongs to one proposer and one value, also after a restart."""
 
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = (Reported("proposed"),)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -120,7 +120,7 @@ class Agreement:
     """
 
     rank = Rank.DATA
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -142,7 +142,7 @@ class Validity:
     """Only values that a client proposed are chosen."""
 
     rank = Rank.DATA
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = (Sent("propose"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -161,7 +161,7 @@ class Validity:
 class LearnedIsChosen:
     """Learners learn only values that a quorum of acceptors accepted in one ballot."""
 
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = (Reported("accepted"), KnownQuorum(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -59,7 +59,7 @@ class DurableAnswers:
     Otherwise, a crash could undo what the node has confirmed. The nodes report this themselves, even without a crash.
     """
 
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = (Sent(), Reportable("answered_early"))
 
     def judge(self, recording: Recording) -> CheckResult:

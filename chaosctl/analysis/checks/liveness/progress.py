@@ -76,7 +76,7 @@ class NoExceptions:
     """
 
     rank = Rank.PROGRESS
-    timing = Timing.NODE_ORDER
+    timing = Timing.NO_ORDER
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -84,8 +84,8 @@ class NoExceptions:
             first = deaths[0]
             why = f"{first.node} {first.why.removesuffix('.')}."
             return violated(why, timed_evidence(f"{first.node} ended on its own", first.time))
-        if not recording.events and not recording.operations:
-            return untested("No node reported an event or received a request.")
+        if not events_of(recording, Started):
+            return untested("No node was started.")
         return passed("No node raised an exception.")
 
 
