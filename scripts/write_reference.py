@@ -43,6 +43,7 @@ TABLES: dict[str, type[BaseModel]] = {
     "`[expect]`": model.ExpectTable,
     "`[expect.effects]` and `[expect.pending]`": model.EffectQuery,
     "`[[expect.thresholds]]`": model.Threshold,
+    "`[verify]`": model.VerifyTable,
 }
 CATALOGUE_COLUMNS = {
     "patterns": ("roles", "own_checks"),

@@ -52,6 +52,14 @@ COMMANDS = {
 }
 """Every command. `--help` leaves out `node`, which only other tools call."""
 
+SEARCHES_HELP = """\
+Which search to use:
+  sweep          any system: how often do your faults break it, at what cost?
+  sweep --swarm  a pattern: is there a bug that takes many faults to show?
+  explore        an application or a pattern: does it survive each fault?
+  verify         a pattern: does any order of a few events break it?
+"""
+
 EXIT_CODES_HELP = """\
 Exit codes:
   0 as expected     1 not as expected, or worse than the baseline
@@ -104,6 +112,7 @@ class LazyCommandGroup(TyperGroup):
             formatter.write(f"{title}:\n")
             for name, entry in commands.items():
                 formatter.write(f"  {name:<{width}}  {entry.short_help}\n")
+        formatter.write(SEARCHES_HELP)
         _write_options(self, ctx, formatter)
 
 

@@ -29,12 +29,20 @@ class ProgressLine:
     def __init__(self) -> None:
         self._is_terminal = sys.stderr.isatty()
         self._drawn_at_s = 0.0
+        self._logged_at_s = time.monotonic()
 
     def show(self, text: str) -> None:
         """Replace the line, unless it was redrawn less than MIN_REDRAW_INTERVAL_S ago."""
         if self._is_terminal and time.monotonic() - self._drawn_at_s >= MIN_REDRAW_INTERVAL_S:
             self._drawn_at_s = time.monotonic()
             self.draw(text)
+
+    def show_or_log(self, text: str) -> None:
+        """Like `show`, but without a terminal print the text every LOG_INTERVAL_S."""
+        self.show(text)
+        if not self._is_terminal and time.monotonic() - self._logged_at_s >= LOG_INTERVAL_S:
+            self._logged_at_s = time.monotonic()
+            self.say(text)
 
     def draw(self, text: str) -> None:
         """Replace the line now."""

@@ -10,7 +10,7 @@ import typer
 
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, RUN_FILE
 from chaosctl.analysis.history.files.run_lookup import find_runs
-from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.output import print_json
 from chaosctl.cli.progress import searching
@@ -76,7 +76,7 @@ def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
         return _read_run_folder(folder)
     if path.name == EXPERIMENT_FILE and path.with_name(RUN_FILE).is_file():
         # The user has named the copy of the experiment in a run folder, so the seed of that run is the one that failed.
-        return experiment, int(read_run(path.parent).metadata["seed"])
+        return experiment, int(_read_shrinkable_run(path.parent).metadata["seed"])
     return experiment, experiment.seed or 0
 
 
@@ -87,12 +87,21 @@ def _load_with_programs(path: Path) -> Experiment:
     return subject.experiment
 
 
+def _read_shrinkable_run(folder: Path) -> StoredRun:
+    """Return a run. Raises BadInput for a counterexample, because its experiment and seed do not repeat it."""
+    run = read_run(folder)
+    if run.recording.info.is_counterexample:
+        advice = f"See its steps with: chaosctl report {shell_argument(folder)}"
+        raise BadInput(f"{folder}: `chaosctl verify` has already made this run as short as it can. {advice}") from None
+    return run
+
+
 def _read_run_folder(folder: Path) -> tuple[Experiment, int]:
     """Return the experiment and seed of a recorded run. Raises BadInput if it would start programs.
 
     A run folder may come from anyone, so its programs start only if the user names its experiment file explicitly.
     """
-    run = read_run(folder)
+    run = _read_shrinkable_run(folder)
     experiment = recorded_experiment(run)
     if subject_of(experiment).default_runtime != "simulation":
         advice = f"If you trust them, name the file: chaosctl shrink {shell_argument(folder / EXPERIMENT_FILE)}"

@@ -39,6 +39,8 @@ SYNONYMS = {
     "loss": "drop packet-loss",
     "pause": "freeze hang suspend gc",
     "clock": "skew drift",
+    # Bounds in `[verify]`.
+    "duplicates": "repeats",
     # Metrics.
     "longest-unavailability": "downtime outage outage-time unavailability",
     "takeover-time": "failover failover-time election-time",

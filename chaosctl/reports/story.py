@@ -80,6 +80,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
     """Return the opening of a run's report. The next step is `chaosctl report` with `report_options`."""
     verdict = run.verdict
     steps = tuple(step_rows(run.recording))
+    is_counterexample = run.recording.info.is_counterexample  # It has neither the faults of its file nor true times.
     return Story(
         verdict=verdict.verdict if verdict is not None else "broken",
         name=printable(run.recording.info.experiment),
@@ -87,10 +88,10 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
         is_expected=verdict is not None and verdict.as_expected,
         reasons=tuple(_reasons(run)),
         tested=_tested_text(run),
-        description=printable(first_paragraph(run.experiment.description)),
+        description="" if is_counterexample else printable(first_paragraph(run.experiment.description)),
         steps=(HEADINGS, *steps) if steps else (),
         not_tried=tuple(untested_notes(run.recording)),
-        metrics=tuple(highlights_of(run)),
+        metrics=() if is_counterexample else tuple(highlights_of(run)),
         next_command=_next_command(run, report_options),
     )
 
@@ -214,6 +215,8 @@ def _pass_summary(verdict: VerdictDocument) -> str:
 
 def _tested_text(run: StoredRun) -> str:
     """Return "split-brain (rule none), 5 nodes, pinned clients, simulation, seed 1"."""
+    if run.recording.info.is_counterexample:  # Its seed would not repeat it.
+        return printable(f"{_system_text(run)}, counterexample of chaosctl verify")
     seed = run.metadata.get("seed", "?")
     clients = CLIENT_KINDS.get(run.recording.info.client_kind, "")
     return printable(join_nonempty(", ", _system_text(run), clients, _runtime_text(run), f"seed {seed}"))

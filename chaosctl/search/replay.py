@@ -11,8 +11,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-import msgspec
-
 from chaosctl.analysis.history.files.folder import (
     EVENTS_FILE,
     FAULTS_FILE,
@@ -20,11 +18,9 @@ from chaosctl.analysis.history.files.folder import (
     MESSAGES_FILE,
     METRICS_FILE,
     RUN_FILE,
-    STEPS_FILE,
 )
 from chaosctl.analysis.history.files.log_files import read_lines
-from chaosctl.analysis.history.files.search_documents import Step
-from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.files.stored_run import read_run, read_steps
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.subjects import subject_of
@@ -73,7 +69,7 @@ def replay(folder: Path) -> Replay:
     plan = make_plan(experiment, int(metadata["seed"]))
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
         if run.recording.info.is_counterexample:
-            replay_folder, _ = write_run(Scope(plan), plan.seed, _read_steps(folder, plan.subject.nodes), Path(results))
+            replay_folder, _ = write_run(Scope(plan), plan.seed, read_steps(folder, plan.subject.nodes), Path(results))
         else:
             replay_folder = run_in_simulation(plan, Path(results)).without_rows().folder
         by_file = (_first_divergence(name, folder, replay_folder) for name in COMPARED_FILES)
@@ -83,17 +79,6 @@ def replay(folder: Path) -> Replay:
         # One difference causes more in other files, so the earliest in simulated time is closest to the cause.
         earliest = min(divergences, key=lambda divergence: divergence.time_ns)
         return Replay(earliest, _possible_causes(metadata, json.loads((replay_folder / RUN_FILE).read_bytes())))
-
-
-def _read_steps(folder: Path, nodes: tuple[str, ...]) -> list[Step]:
-    """Return the steps of a counterexample. Raises BadInput if their file is missing or damaged."""
-    try:
-        steps = msgspec.json.decode((folder / STEPS_FILE).read_bytes(), type=list[Step])
-    except (OSError, msgspec.DecodeError) as error:
-        raise BadInput(f"{folder / STEPS_FILE}: cannot be read: {error}") from error
-    if any(step.node not in nodes or step.nth < 0 for step in steps):
-        raise BadInput(f"{folder / STEPS_FILE}: has a step that does not fit the experiment.")
-    return steps
 
 
 def _first_divergence(name: str, recorded: Path, replayed: Path) -> Divergence | None:

@@ -24,6 +24,7 @@ PRINTED_BY = COMMAND_FILES | {
     "analysis/importing/checking.py": "check",
     "analysis/importing/inference.py": "check",
     "analysis/importing/data_types.py": "check",
+    "cli/app.py": "sweep",  # The help names `sweep --swarm`.
     "cli/topics.py": "compare",  # Its options are parts of `compare` commands.
     "services/compose/services.py": "run validate sweep explore compare",
     "experiment/toml/diagnostics.py": "run validate sweep explore compare",
@@ -36,6 +37,8 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/explore_text.py": "explore",
     "applications/reports/findings_text.py": "explore report check",
     "reports/searches/sweep_text.py": "sweep",
+    "reports/searches/verify_text.py": "verify",
+    "search/verify/": "verify",
     "runner/planning.py": "run",  # It records the options of a run.
     "applications/plan/": "explore",
     "applications/search/": "explore",

@@ -70,6 +70,7 @@ def as_json(run: StoredRun) -> dict[str, Any]:
     phases = Phases.of(run.recording)
     copied_keys = ("experiment", "seed", "runtime", "mechanism", "versions", "machine")
     copied_metadata: dict[str, Any] = {key: run.metadata.get(key) for key in copied_keys}
+    has_true_times = not run.recording.info.is_counterexample
     report = Report(
         schema=1,
         folder=str(run.folder),
@@ -85,7 +86,7 @@ def as_json(run: StoredRun) -> dict[str, Any]:
         phases=PhaseTimes(phases.faults_start_ns, phases.faults_end_ns, phases.end_ns),
         faults=list(run.recording.faults),
         leaders=terms_of(run.recording),
-        availability=availability_windows(run.recording, AVAILABILITY_WINDOWS),
+        availability=availability_windows(run.recording, AVAILABILITY_WINDOWS) if has_true_times else [],
     )
     return dict(msgspec.to_builtins(report))
 

@@ -99,9 +99,12 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
 
     if story.verdict == "fail" and (diagram := diagram_of(run)):
         yield _code_block(diagram_lines(diagram, UNICODE, CODE_COLUMNS))
+        if diagram.is_whole:
+            yield escape(diagram.caption)
     if story.description:
         yield escape(story.description)
-    yield table([("Time", "Fact"), *fact_rows(run, facts_of(run))], (RIGHT, LEFT))
+    if facts := facts_of(run):
+        yield table([("Time", "Fact"), *fact_rows(run, facts)], (RIGHT, LEFT))
     if story.steps:
         yield table(story.steps, (LEFT, RIGHT, LEFT, LEFT))
     yield from map(escape, story.not_tried)

@@ -36,6 +36,7 @@ from chaosctl.analysis.history.files.search_documents import (
     CompareDocument,
     ExploreDocument,
     SweepDocument,
+    VerifyDocument,
 )
 from chaosctl.analysis.history.files.stored_run import is_unexpected, read_run
 from chaosctl.reports.html import page, trends
@@ -43,6 +44,7 @@ from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.explore_page import explore_page
 from chaosctl.reports.html.search_page import RunLink, write_run_page
 from chaosctl.reports.html.sweep_page import sweep_page
+from chaosctl.reports.html.verify_page import verify_page
 from chaosctl.reports.search_result import read_search_result, search_result_file
 from chaosctl.reports.searches import (
     Headline,
@@ -51,6 +53,7 @@ from chaosctl.reports.searches import (
     compare_text,
     explore_text,
     sweep_text,
+    verify_text,
 )
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
@@ -136,6 +139,7 @@ def _sources(results: Path) -> Iterator[tuple[Callable[[Path], Entry], Path]]:
             yield from ((_search_result_entry, run) for run in newest_of_each_origin(searches))
             yield from ((_sweep_entry, file) for file in sorted(experiment.glob("sweep*/sweep.json")))
             yield from ((_explore_entry, file) for file in sorted(experiment.glob("explore*/explore.json")))
+            yield from ((_verify_entry, file) for file in sorted(experiment.glob("verify*/verify.json")))
             yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
 
 
@@ -169,7 +173,7 @@ def _run_entry(folder: Path, earlier: Sequence[Path]) -> Entry:
     sources = [folder / VERDICT_FILE, folder / BASELINE_FILE]
     file = _current_page(folder / HTML_REPORT_FILE, sources, lambda: page.render(run))
     tested = f"{story.tested}; {trends.start_text(folder)}"
-    metrics = trends.of_runs(run, _of_same_file(earlier, folder))
+    metrics = [] if run.recording.info.is_counterexample else trends.of_runs(run, _of_same_file(earlier, folder))
     return _with_baseline(Entry(headline, story.tone, " ".join(story.reasons[:1]), tested, file, metrics), run.baseline)
 
 
@@ -228,6 +232,15 @@ def _explore_entry(file: Path) -> Entry:
     tone = page.tone_of(headline.verdict, document["exit_code"])
     tested = f"explore; {explore_text.tested_line(document).removeprefix('Tested: ')}"
     return Entry(headline, tone, " ".join(explore_text.summary(document)), tested, html)
+
+
+def _verify_entry(file: Path) -> Entry:
+    document = _read(file, VerifyDocument)
+    html = _search_page(file, lambda: verify_page(document, file.parent))
+    headline = verify_text.headline(document, UNICODE)
+    tone = page.tone_of(headline.verdict, document["exit_code"])
+    tested = f"verify; {verify_text.tested_line(document).removeprefix('Tested: ')}"
+    return Entry(headline, tone, " ".join(verify_text.summary(document)), tested, html)
 
 
 def _compare_entry(file: Path) -> Entry:

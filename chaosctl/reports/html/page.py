@@ -84,6 +84,7 @@ def _run_page(run: StoredRun) -> str:
     title = f"{story.verdict}: {story.name}"
     if (baseline := run.unmet_baseline) and (baseline.worse or story.is_expected):
         title = f"{baseline.verdict}: {baseline_text.title(baseline)}"
+    has_true_times = not run.recording.info.is_counterexample
     facts = facts_of(run)
     rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
     operations = plots.latency_plot(run, scale)
@@ -96,7 +97,7 @@ def _run_page(run: StoredRun) -> str:
         baseline_text=baseline_text,
         run=run,
         story=story,
-        highlights=_highlights(run, story),
+        highlights=_highlights(run, story) if has_true_times else [],
         sides=side_highlights(run),
         timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
         diagram=figure_of_run(run, [fact.time_ns for fact in facts[:MAX_TIMELINE_LINES]], clickable),
@@ -106,7 +107,7 @@ def _run_page(run: StoredRun) -> str:
         bands=fault_bands(phases, scale),
         bands_left_out=max(0, len(phases.faults) - MAX_BANDS),
         operations=operations,
-        has_charts=len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
+        has_charts=has_true_times and len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
         evidence=zip(explanations, drawings, strict=True),
         folder=printable(str(run.folder)),

@@ -1,4 +1,4 @@
-"""The parts from which the HTML pages of `sweep`, `explore` and `compare` are built.
+"""The parts from which the HTML pages of `sweep`, `explore`, `verify` and `compare` are built.
 
 These commands are called searches, because they run an experiment many times: with many seeds, with many faults, or in
 several variants.

@@ -57,8 +57,10 @@ def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[C
         return None
     rows = list(_rows_with_folds(diagram, run))
     try:
-        log = log_of(run.recording, times_ns, clickable)
         first = _as_json(diagram, rows, run.recording)
+        if diagram.is_whole:
+            return Figure(first)
+        log = log_of(run.recording, times_ns, clickable)
         whole = _as_json(log.diagram, list(_rows_of_log(log, run)), run.recording)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
         run.recording.notes.append(str(error.diagnostics[0].what))

@@ -75,9 +75,13 @@ class Diagram:
     """The steps that directly led to each step."""
     parts: Sequence[Sequence[Step]] = ()
     """Steps that get rows together or not at all, the most important first. The other steps get the remaining rows."""
+    is_whole: bool = False
+    """Whether each step gets a row of its own with all its words, whatever the limit."""
 
     def rows(self, limit: int | None = None) -> list[Row]:
         """Return at most `limit` rows. By default, there is room for each essential step and a gap after it."""
+        if self.is_whole:
+            return self.rows_of(self.steps)
         steps = self._joined_steps
         if limit is None:
             limit = min(2 * ROWS, max(ROWS, 2 * sum(step.rank == Rank.ESSENTIAL for step in steps)))

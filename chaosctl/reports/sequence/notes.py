@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import describe_fault
@@ -95,17 +95,12 @@ class Notes:
                 time_ns=row.time,
                 lifelines=(row.node,),
                 text=words_for(row.event, row.fields, self._info.event_captions.get(row.event)),
-                kind=self._event_kind(row),
+                kind=event_kind(row, self._info),
                 is_evidence=row.id in self._scene.evidence.events,
                 rank=rank,
                 topic=row.event,
                 transaction=work_id(self._info, row.fields),
             )
-
-    def _event_kind(self, row: EventRow) -> NoteKind:
-        if row.event == self._info.stepped_down_event:
-            return "steps-down"
-        return "leads" if row.event == self._info.leader_event else "event"
 
     def _event_rank(self, event: Emitted) -> Rank | None:
         """Return the rank of a node's event, or None if it is not shown."""
@@ -115,10 +110,17 @@ class Notes:
         follows_itself = row.fields.get("leader") == row.node  # The note would say "n4 follows n4".
         if event not in scene.actions or row.event not in scene.shown_events:
             return None
-        if self._event_kind(row) != "event" or event in scene.milestone_events:
+        if event_kind(row, self._info) != "event" or event in scene.milestone_events:
             return Rank.TURN
         is_rare = self._event_counts[row.event] <= len(self._info.nodes)
         return None if follows_itself else Rank.CLUE if is_rare else Rank.STEP
+
+
+def event_kind(row: EventRow, info: RunInfo) -> NoteKind:
+    """Return whether an event begins a leader's term, ends one, or is any other."""
+    if row.event == info.stepped_down_event:
+        return "steps-down"
+    return "leads" if row.event == info.leader_event else "event"
 
 
 def commits_at_once(row: EventRow, following: Sequence[Entry]) -> bool:

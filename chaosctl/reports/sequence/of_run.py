@@ -12,13 +12,14 @@ from dataclasses import replace
 
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.files.findings import CheckResult
-from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_steps
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
+from chaosctl.reports.sequence.counterexample import CAPTION, Counterexample
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
 from chaosctl.reports.sequence.plot import Plot
@@ -41,7 +42,9 @@ def diagram_of(run: StoredRun) -> Diagram | None:
     checks = failed_checks(run)
     name, failed = next(iter((checks or _missed_thresholds(run)).items()), ("", None))
     try:
-        if flow := first_request(run.recording, failed):
+        if run.recording.info.is_counterexample:
+            diagram = _diagram_of_counterexample(run, failed)
+        elif flow := first_request(run.recording, failed):
             diagram = diagram_of_request(flow)
         elif failed and not checks:
             diagram = _diagram_of_nodes(run.recording, scene_of_operations(run.recording, failed))
@@ -70,6 +73,20 @@ def _missed_thresholds(run: StoredRun) -> dict[str, CheckResult]:
     if missed is None or not missed.evidence:
         return {}
     return {missed.metric: CheckResult(missed.result, missed.evidence[0].text, missed.evidence)}
+
+
+def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Diagram:
+    recording, info = run.recording, run.recording.info
+    steps = Counterexample(recording, read_steps(run.folder, info.nodes), failed.evidence if failed else []).steps()
+    names = [CLIENT, *info.nodes] if calls_of(recording) else info.nodes
+    return Diagram(
+        lifelines=[Lifeline(name, _roles_of(name, set(), info)) for name in names],
+        steps=list(_on_lifelines(steps, names)),
+        caption=CAPTION,
+        faults=Phases.of(recording).faults,
+        terms=terms_of(recording),
+        is_whole=True,
+    )
 
 
 def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:

@@ -158,7 +158,8 @@ class _Layout:
             line.write(left - len(words) - 1, f"{words} ")
             return [str(line)]
 
-        parts = wrap(words, room, max_lines=MAX_LINES_PER_ROW, placeholder="...", break_on_hyphens=False)
+        max_lines = None if self._diagram.is_whole else MAX_LINES_PER_ROW
+        parts = wrap(words, room, max_lines=max_lines, placeholder="...", break_on_hyphens=False)
         lines = [line, *(self._lifelines(row) for _ in parts[1:])]
         for target, part in zip(lines, parts, strict=False):  # Without words, there is still one line.
             target.write(right + 1, f" {part} ")

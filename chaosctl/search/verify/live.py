@@ -80,7 +80,8 @@ class LiveRun:
             if not is_in_slow_sync:
                 self._finish_syncs(machine, step.syncs)
             has_left_a_sync = machine.is_syncing and not is_in_slow_sync
-            self.steps.append(msgspec.structs.replace(taken, syncs=step.syncs if has_left_a_sync else None))
+            syncs = step.syncs if has_left_a_sync else None
+            self.steps.append(msgspec.structs.replace(taken, syncs=syncs, time_ns=self.log.now_ns))
 
     def route(self, node: str, line: bytes) -> bytes | None:
         """Record a line of a node. Return the line to deliver if it is a message to that node itself."""

@@ -4,7 +4,7 @@
         .last-command.json                the runs of the last command, if it had several or an error
         index.html                        the newest verdict of everything below, from `report --html`
         bully-leader-crash/               one folder per experiment
-            sweep/, explore/              its newest search of that kind, as sweep.json or explore.json
+            sweep/, explore/, verify/     its newest search of that kind, such as sweep/sweep.json
             sweep-DIGEST/, explore-DIGEST/    an earlier one of another file or with other options: see `origin.py`
             latest                        a link to its newest run
             2026-07-01T120000Z-42/        one run: UTC time and seed

@@ -179,6 +179,16 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     """Which of several equal messages or timers it is, from 0."""
     syncs: int | None = None
     """If a sync is still going on after this step, how many have finished before it."""
+    time_ns: int = 0
+    """The time that its effects have in the logs of the run. A replay ignores it."""
+
+    @property
+    def fields(self) -> dict[str, Any]:
+        """The content of `body`, or nothing if that is empty or damaged."""
+        try:
+            return msgspec.json.decode(self.body, type=dict[str, Any])
+        except (msgspec.DecodeError, RecursionError):
+            return {}
 
 
 class FinishedBounds(TypedDict):

@@ -4,7 +4,7 @@
 log is no error: the recording is marked as incomplete. Any other damage raises BadInput.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -26,6 +26,7 @@ from chaosctl.analysis.history.files.folder import (
     MESSAGES_FILE,
     METRICS_FILE,
     RUN_FILE,
+    STEPS_FILE,
     VERDICT_FILE,
     invalid_file_error,
     read_json,
@@ -34,7 +35,7 @@ from chaosctl.analysis.history.files.folder import (
 )
 from chaosctl.analysis.history.files.log_files import StoredRows, is_torn, read_operations, read_rows
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
-from chaosctl.analysis.history.files.search_documents import BaselineComparison
+from chaosctl.analysis.history.files.search_documents import BaselineComparison, Step
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -140,6 +141,15 @@ def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | Non
     verdict = _read_optional(safe_join(folder, VERDICT_FILE), VerdictDocument)
     verdict = verdict or _read_optional(safe_join(folder, INSTANCE_FILE), VerdictDocument)
     return verdict, None if metrics is None else RunMetrics(metrics)
+
+
+def read_steps(folder: Path, nodes: Collection[str]) -> list[Step]:
+    """Return the steps of a counterexample on these nodes. Raises BadInput if their file is missing or damaged."""
+    file = safe_join(folder, STEPS_FILE)
+    steps = validate_json(file, read_json(file), list[Step])
+    if any(step.node not in nodes or step.nth < 0 for step in steps):
+        raise BadInput(f"{file}: has a step that does not fit the experiment.")
+    return steps
 
 
 def is_unexpected(folder: Path) -> bool:

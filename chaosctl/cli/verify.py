@@ -1,0 +1,115 @@
+"""`chaosctl verify`: model-check a pattern, by trying every order of events in a small run.
+
+This module handles the options and the output, and `search/verify/` searches.
+"""
+
+import gc
+import re
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from chaosctl.analysis.history.files.origin import Origin
+from chaosctl.analysis.history.files.search_documents import VerifyDocument
+from chaosctl.cli.options import Experiments, Overrides, Results, parse_seconds
+from chaosctl.cli.output import print_document, save_search, write_page
+from chaosctl.cli.progress import searching
+from chaosctl.experiment.library import find_experiment
+from chaosctl.experiment.load import load_file
+from chaosctl.reports.searches import verify_text
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.planning import plan_of
+from chaosctl.runner.subjects import subject_of
+from chaosctl.search.verify import Verification
+from chaosctl.search.verify.document import conclude
+from chaosctl.support.errors import BadInput, ExitCode, resolve_all
+from chaosctl.support.text import printable, shell_argument
+
+BYTES_PER_UNIT = {"MB": 1 << 20, "GB": 1 << 30}
+
+
+def verify(
+    experiments: Experiments,
+    *,
+    seconds: Annotated[
+        str, typer.Option("--time", metavar="TIME", help="Stop each search after this time. Default: 60s")
+    ] = "60s",
+    memory: Annotated[str, typer.Option(metavar="SIZE", help="Store no more states beyond this. Default: 1GB")] = "1GB",
+    overrides: Overrides = None,
+    results: Results = Path("results"),
+    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per experiment.")] = False,
+    as_html: Annotated[bool, typer.Option("--html", help="Also write verify.html.")] = False,
+) -> None:
+    """Model-check a pattern: try every order of events in a small run.
+
+    chaosctl tries all orders and losses of messages, with bounds on timers, crashes, duplicates and slow syncs. The
+    bounds grow until the time is over, unless the table [verify] names them. A file with only system.pattern is enough,
+    because the search uses neither its faults nor its thresholds.
+
+    A violation is shortened and recorded as a run, for `report` and `replay`. A pass holds only within the bounds that
+    it lists. The exit code is 4 if the search did not finish them, or if no check had anything to compare.
+
+    Example: chaosctl verify paxos/one-accepts
+    """
+    limit_s, max_bytes = parse_seconds("--time", seconds), _parse_memory(memory)
+    plans = resolve_all(lambda name: _load_pattern(name, overrides or []), experiments)
+
+    codes: list[ExitCode] = []
+    for name, plan in zip(experiments, plans, strict=True):
+        if codes:
+            gc.collect()  # The states of the last search must not count against the memory of this one.
+        document = _search(plan, limit_s, max_bytes, results)
+        print_document(document, verify_text.render, as_json=as_json)
+        # A shorter search may miss the violation of a longer one, so it must not replace that.
+        origin = Origin.of(find_experiment(name), overrides or [], f"--time {limit_s:g}s")
+        folder = save_search(results, plan.experiment.name, "verify", document, origin)
+        if as_html:
+            from chaosctl.reports.html.verify_page import verify_page  # noqa: PLC0415 - slow to import.
+
+            write_page(folder / "verify.html", verify_page(document, folder))
+        codes.append(ExitCode(document["exit_code"]))
+        if document["is_interrupted"]:
+            break
+    raise typer.Exit(ExitCode.worst(codes))
+
+
+def _parse_memory(text: str) -> int:
+    """Return the bytes of a size such as "1.5GB". Raises BadInput."""
+    size = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?(MB|GB)", text.upper())
+    if size is None or not float(size[1]):
+        raise BadInput(f'--memory: expected a size such as "500MB" or "2GB", but got "{printable(text)}".')
+    return int(float(size[1]) * BYTES_PER_UNIT[size[2]])
+
+
+def _load_pattern(name: str, overrides: list[str]) -> Plan:
+    """Return the plan of an experiment. Raises BadInput unless chaosctl can step through all its nodes."""
+    file = find_experiment(name)
+    experiment = load_file(file, catalogue(), overrides)
+    if subject_of(experiment).why_not_simulated(file):
+        command = "explore" if experiment.is_application else "sweep"
+        raise BadInput(
+            f"{file}: only a simulated pattern can be verified, because chaosctl cannot choose the order of events in "
+            f"real programs and servers. Search this system with: chaosctl {command} {shell_argument(name)}"
+        )
+    return plan_of(experiment, file, seed=experiment.seed or 0, simulate=True)
+
+
+def _search(plan: Plan, limit_s: float, max_bytes: int, results: Path) -> VerifyDocument:
+    search = Verification(plan)
+    with searching() as line:
+        search.run(limit_s, max_bytes, lambda: line.show_or_log(_progress_text(search)))
+    return conclude(search, results)
+
+
+def _progress_text(search: Verification) -> str:
+    """Return how far a search has come. Of its finished bounds, only those with the most states fit the line."""
+    counts = f"{search.state_count:,} states, {search.walk_count:,} random runs"
+    if search.counterexample is not None:
+        return f"{counts}; shortening a violation of {len(search.counterexample.steps)} steps"
+    if not search.finished:
+        return f"{counts}; no bounds finished yet"
+    largest = max(search.finished.values(), key=lambda finished: finished.states)
+    bounds = [f"{name} {bound}" for name, bound in largest.bounds._asdict().items() if bound]
+    return ", ".join([f"{counts}; finished: operations {largest.operations}", *bounds])

@@ -1,0 +1,38 @@
+"""The HTML page of `chaosctl verify`: the steps of a violation, or else how far the search has looked."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from chaosctl.analysis.history.files.run_lookup import runs_of
+from chaosctl.analysis.history.files.search_documents import VerifyDocument
+from chaosctl.reports.html.search_page import Header, Table, render_search_page, write_run_page
+from chaosctl.reports.searches import verify_text
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.support.text import printable
+
+
+def verify_page(document: VerifyDocument, folder: Path) -> str:
+    """Return the page of the search in `folder`, and write that of its counterexample if the run is still beside it."""
+    header = Header(
+        headline=verify_text.headline(document, UNICODE),
+        exit_code=document["exit_code"],
+        lines=list(verify_text.summary(document)),
+        tested=verify_text.tested_line(document),
+    )
+    return render_search_page("verify", header, [*_tables(document, folder)])
+
+
+def _tables(document: VerifyDocument, folder: Path) -> Iterator[Table]:
+    if violation := document["counterexample"]:
+        runs = [run for run in runs_of(folder.parent) if run.name == Path(violation["run"]).name]
+        checks = printable(", ".join(violation["violates"]))
+        rows = [(checks, replace(write_run_page(run, folder), text="diagram and evidence")) for run in runs]
+        yield Table("Counterexample", ("failed checks", "report"), rows)
+        yield Table("Steps", (), list(verify_text.step_rows(violation["steps"])))
+        commands = verify_text.next_commands(violation)
+        yield Table("Next", (), list(commands.items()))
+    elif document["finished"]:
+        bounds = list(verify_text.bounds_rows(document))
+        yield Table("Finished bounds", verify_text.BOUNDS_HEADINGS, bounds, kind="numbers")
+        yield Table("What they cover", (), list(verify_text.coverage_rows(document)))

@@ -1,0 +1,111 @@
+"""The result of `chaosctl verify` as text: the steps of a violation, or else how far the search has looked.
+
+    ✓ PASS  commit  (as expected)
+      No violation within these bounds.
+      Tested: two-phase-commit, 5,120 states, 80 random runs, 2.1 s
+
+      operations  timers  crashes  duplicates  slow syncs  states
+      1                2        1           0           0   3,870
+
+A pass says nothing about larger runs, so its report also lists what the search did not vary or could not decide.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from textwrap import fill
+
+from chaosctl.analysis.history.files.search_documents import Step, VerifyDocument, Violation
+from chaosctl.reports.searches import Headline, search_headline
+from chaosctl.reports.sequence.counterexample import input_words, slow_sync_words, with_duplicates_marked
+from chaosctl.reports.symbols import Symbols
+from chaosctl.support.text import align_table, escape_controls, plural, printable, printable_json, shell_argument
+
+BOUNDS_HEADINGS = ("operations", "timers", "crashes", "duplicates", "slow syncs", "states")
+LABEL_COLUMNS = 14
+
+
+def render(document: VerifyDocument, symbols: Symbols, width: int = 100) -> str:
+    """Return the report, wrapped to about `width` columns."""
+    lines = [str(headline(document, symbols))]
+    lines += [_wrapped("  ", sentence, width) for sentence in [*summary(document), tested_line(document)]]
+    if violation := document["counterexample"]:
+        lines.append("")
+        lines += [_wrapped(f"{number:>4}  ", text, width) for number, text in step_rows(violation["steps"])]
+        lines += ["", *(f"  {purpose}: {command}" for purpose, command in next_commands(violation).items())]
+    elif document["finished"]:
+        lines += ["", *(f"  {row}" for row in align_table([BOUNDS_HEADINGS, *bounds_rows(document)])), ""]
+        lines += [_wrapped(f"  {label}".ljust(LABEL_COLUMNS), text, width) for label, text in coverage_rows(document)]
+    return "\n".join(lines)
+
+
+def headline(document: VerifyDocument, symbols: Symbols) -> Headline:
+    verdict, expected = document["verdict"], document["expected"]
+    return search_headline(verdict, document["experiment"], expected, symbols, is_expected=document["as_expected"])
+
+
+def summary(document: VerifyDocument) -> Iterator[str]:
+    """Yield the sentences below the headline: the reason for the verdict, and what ended the search early."""
+    yield printable(document["why"], limit=1000)
+    if violation := document["counterexample"]:
+        if violation["why"] != document["why"]:
+            yield printable(violation["why"])
+        count = len(violation["steps"])
+        yield printable(f"A run of {count} {plural(count, 'step')} violates {', '.join(violation['violates'])}.")
+    elif document["is_memory_full"]:
+        yield "The search reached the limit of --memory, so the bounds stopped growing."
+    if document["is_interrupted"]:
+        yield "Interrupted."
+
+
+def tested_line(document: VerifyDocument) -> str:
+    """Return the system under test, and the work of the whole search."""
+    counts = {"state": document["states"], "random run": document["walks"]}
+    work = ", ".join(f"{count:,} {plural(count, noun)}" for noun, count in counts.items())
+    return f"Tested: {printable(document['system'])}, {work}, {document['wall_s']:.1f} s"
+
+
+def step_rows(steps: Sequence[Step]) -> Iterator[tuple[str, str]]:
+    """Yield the number of each step, and a sentence such as "n2 receives vote from n1: term 2"."""
+    for number, (step, is_duplicate) in enumerate(with_duplicates_marked(steps), 1):
+        text = f"{step.node} {input_words(step)}{' again' if is_duplicate else ''}"
+        if fields := [f"{name} {printable_json(value)}" for name, value in step.fields.items() if name != "type"]:
+            text += f": {printable(', '.join(fields))}"
+        if step.syncs is not None:
+            text += f"; then it {slow_sync_words(step.syncs)}"
+        yield str(number), escape_controls(text)
+
+
+def next_commands(violation: Violation) -> dict[str, str]:
+    """Return the commands for the run of a violation, by their purpose."""
+    run = shell_argument(violation["run"])
+    return {"Draw it": f"chaosctl report {run}", "Repeat it": f"chaosctl replay {run}"}
+
+
+def bounds_rows(document: VerifyDocument) -> Iterator[list[str]]:
+    """Yield the cells below BOUNDS_HEADINGS."""
+    for row in document["finished"]:
+        bounds = row["operations"], row["timers"], row["crashes"], row["duplicates"], row["slow_syncs"]
+        yield [*map(str, bounds), f"{row['states']:,}"]
+
+
+def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:
+    """Yield a label and a text for what the finished bounds cover. Only the first row of a kind has the label."""
+    operations = document["script"][: max(row["operations"] for row in document["finished"])]
+    undecided: defaultdict[str, list[str]] = defaultdict(list)
+    for check, why in document["undecided"].items():
+        undecided[why].append(check)
+    texts_by_label = {
+        "operations": [f"{number}. {text}" for number, text in enumerate(operations, 1)],
+        "compared": [", ".join(document["compared"]) or "nothing"],
+        "undecided": [f"{why}: {', '.join(checks)}" for why, checks in undecided.items()],
+        "held fixed": document["held_fixed"],
+    }
+    for label, texts in texts_by_label.items():
+        yield from (("" if number else label, escape_controls(text)) for number, text in enumerate(texts))
+
+
+def _wrapped(prefix: str, text: str, width: int) -> str:
+    indent = " " * len(prefix)
+    return fill(
+        text, width, initial_indent=prefix, subsequent_indent=indent, break_on_hyphens=False, break_long_words=False
+    )

@@ -1,0 +1,144 @@
+"""The arrows and notes of a counterexample of `chaosctl verify`.
+
+Such a run is a list of inputs, and its violation needs each of them. So each gets a row, followed by what its node then
+reported and answered. Unlike in other diagrams, an arrow stands where its message arrives, as the search chose that.
+"""
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.runner import Died
+from chaosctl.analysis.history.files.findings import Evidence
+from chaosctl.analysis.history.files.search_documents import Step as Input
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.node.messages import RUNNER
+from chaosctl.reports.formatting import time_text
+from chaosctl.reports.sequence.notes import event_kind
+from chaosctl.reports.sequence.steps import Arrow, Note, Step
+from chaosctl.reports.sequence.threads import work_id
+from chaosctl.reports.sequence.words import answer_words, request_words, words_for
+from chaosctl.reports.transcript import body_of, rows_in_order
+from chaosctl.support.text import plural, printable
+
+CAPTION = (
+    "Every step is shown, at a time that is made up. An arrow stands where its message arrives. "
+    "Left out: messages that never arrived, and those of a node to itself, which arrive at once."
+)
+
+
+class Counterexample:
+    """Draws the inputs of a run, and their effects. Raises BadInput for a damaged log."""
+
+    def __init__(self, recording: Recording, inputs: Sequence[Input], evidence: Sequence[Evidence]) -> None:
+        self._recording = recording
+        self._info = recording.info
+        self._inputs = inputs
+        self._calls = {call.invoked.client: call for call in calls_of(recording)}
+        self._cited_events = {each for finding in evidence for each in finding.events}
+        self._cited_messages = {each for finding in evidence for each in finding.messages}
+        self._cited_operations = {each for finding in evidence for each in finding.operations}
+
+        sent = {row.id: row for row in recording.messages() if row.status == "sent"}
+        arrivals = [row for row in recording.messages() if row.status == "delivered" and row.id in sent]
+        self._arrivals = {(row.time, sent[row.id].src): sent[row.id] for row in arrivals}
+
+    def steps(self) -> list[Step]:
+        """Return all steps in order. Each input has an instant of its own, which its effects share."""
+        inputs = [self._of_input(each, is_duplicate=again) for each, again in with_duplicates_marked(self._inputs)]
+        slow_syncs = [
+            Note(time_ns=each.time_ns, lifelines=(each.node,), text=slow_sync_words(each.syncs))
+            for each in self._inputs
+            if each.syncs is not None
+        ]
+        return sorted([*inputs, *self._effects(), *slow_syncs], key=lambda step: step.time_ns)
+
+    def _of_input(self, taken: Input, *, is_duplicate: bool) -> Step:
+        note = partial(Note, time_ns=taken.time_ns, lifelines=(taken.node,))
+        if taken.kind == "crash":  # The crash itself is a fault, one instant earlier.
+            return note(text="restart", kind="recovery")
+        message = self._arrivals.get((taken.time_ns, taken.sender))
+        if message is None or taken.sender == taken.node:
+            return note(text=input_words(taken))
+
+        call = self._calls.get(taken.sender)
+        has_sender_moved_on = any(
+            other.node == taken.sender and message.time < other.time_ns < taken.time_ns for other in self._inputs
+        )
+        lateness = f"sent at {time_text(message.time)}" if has_sender_moved_on else ""
+        return Arrow(
+            time_ns=taken.time_ns,
+            senders=(CLIENT if call else taken.sender,),
+            receivers=(taken.node,),
+            label=request_words(call) if call else self._message_words(message),
+            remark="duplicate" if is_duplicate else lateness,
+            is_marked=is_duplicate,
+            is_answer=message.in_reply_to is not None,
+            transaction=work_id(self._info, body_of(message)),
+        )
+
+    def _effects(self) -> Iterator[Step]:
+        for row in rows_in_order(self._recording):
+            match row:
+                case FaultRow(phase="applied"):
+                    yield Note(time_ns=row.time, lifelines=tuple(row.targets), text="crash", kind="fault")
+                case EventRow():
+                    yield from self._of_event(row)
+                case MessageRow(status="sent") if row.id in self._cited_messages:  # It may never arrive.
+                    text = f"sends to {printable(row.dest)}: {self._message_words(row)}"
+                    yield Note(time_ns=row.time, lifelines=(row.process,), text=text, is_evidence=True)
+                case Operation() if row.type != "invoke" and row.time < self._info.end_ns and row.client in self._calls:
+                    yield self._of_answer(row)
+
+    def _of_event(self, row: EventRow) -> Iterator[Note]:
+        info = self._info
+        note = partial(Note, time_ns=row.time, lifelines=(row.node,))
+        kind, is_evidence = event_kind(row, info), row.id in self._cited_events
+        if row.role == RUNNER:
+            if row.event == Died.event_name():
+                yield note(text=printable(f"exits on its own: {row.fields.get('why')}"), kind="fault")
+        elif is_evidence or kind != "event" or row.event in info.event_captions or row.event in info.milestones:
+            text = words_for(row.event, row.fields, info.event_captions.get(row.event))
+            yield note(text=text, kind=kind, is_evidence=is_evidence, transaction=work_id(info, row.fields))
+
+    def _of_answer(self, row: Operation) -> Arrow:
+        call = self._calls[row.client]
+        return Arrow(
+            time_ns=row.time,
+            senders=(next((each.node for each in self._inputs if each.time_ns == row.time), row.node),),
+            receivers=(CLIENT,),
+            label=answer_words(call),
+            remark=request_words(call) if len(self._calls) > 1 else "",
+            is_answer=True,
+            is_marked=any(each.index in self._cited_operations for each in call.rows),
+        )
+
+    def _message_words(self, row: MessageRow) -> str:
+        return words_for(row.type, body_of(row), self._info.message_captions.get(row.type))
+
+
+def with_duplicates_marked(inputs: Sequence[Input]) -> Iterator[tuple[Input, bool]]:
+    """Yield each input, and whether it delivers a message that has arrived before."""
+    arrived = set()
+    for each in inputs:
+        message = each.sender, each.node, each.body, each.nth
+        yield each, each.kind == "message" and message in arrived
+        arrived.add(message)
+
+
+def input_words(taken: Input) -> str:
+    """Return what the node of an input does, such as "receives vote from n2"."""
+    words = {
+        "message": f"receives {taken.name} from {taken.sender}",
+        "timer": f"wakes from a timer in {taken.name}" if taken.name else "wakes from a timer",
+        "sync": "finishes its slow sync",
+        "crash": "crashes and restarts",
+    }
+    return printable(words[taken.kind])
+
+
+def slow_sync_words(finished: int) -> str:
+    """Return what a node does whose disk is slow after this number of finished syncs."""
+    return "begins a slow sync" + (f" after {finished} quick {plural(finished, 'one')}" if finished else "")

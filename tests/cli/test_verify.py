@@ -1,0 +1,168 @@
+"""What a user sees of `chaosctl verify`, and of its counterexamples in the other commands."""
+
+import json
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.analysis.history.files.stored_run import read_steps
+from chaosctl.cli.app import app
+from chaosctl.runner.planning import load_plan
+from chaosctl.search.verify.counterexample import write_run
+from chaosctl.search.verify.scope import Scope
+from chaosctl.support.errors import BadInput, ExitCode
+from tests.cli.test_documents import schema_errors
+from tests.conftest import HANG_TIMEOUT_S
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+
+TINY_TCC = 'system.pattern = "tcc"\nverify = { timers = 0, operations = 1 }\n'
+
+HOSTILE_PATTERN = """
+from chaosctl import Message, Pattern, Role
+
+class Hello(Message):
+    text: str
+
+class Greeter(Role):
+    async def start(self):
+        if self.node_id == "n1":
+            await self.send("n2", Hello(text="<img>\\x1b[2J"))
+
+    async def on_hello(self, hello: Hello):
+        raise ValueError(hello.text)
+
+GREETING = Pattern(
+    name="greeting", summary="Fails", roles={"greeter": Greeter}, workloads=("unique-ids",), checks=("unique-ids",), %s
+)
+"""
+
+
+def run_chaosctl(command, exit_code=ExitCode.PASSED):
+    result = CliRunner().invoke(app, command.split(), env={"COLUMNS": "100"}, catch_exceptions=False)
+    assert result.exit_code == exit_code, result.output
+    return result.stdout
+
+
+def test_pass_says_how_far_it_holds():
+    Path("tcc.toml").write_text(TINY_TCC)
+
+    text = run_chaosctl("verify tcc.toml")
+    run_chaosctl("report --html")
+
+    assert re.search(r"operations +timers +crashes +duplicates +slow syncs +states\n +1 +0 +0 +0 +0 +\d+", text)
+    for report in (text, Path("results/tcc/verify/verify.html").read_text()):
+        for words in ("No violation within these bounds", "1. transfer", "atomic-commit", "held fixed"):
+            assert words in report
+        assert re.search("needs a run that has come to rest: .*progress", report)
+    assert "tcc/verify/verify.html" in Path("results/index.html").read_text()
+    assert schema_errors("verify", json.loads(Path("results/tcc/verify/verify.json").read_text())) == []
+
+
+def test_too_little_memory_gives_no_verdict():
+    Path("tcc.toml").write_text(TINY_TCC)
+    assert "--memory" in run_chaosctl("verify tcc.toml --memory 1MB", ExitCode.UNKNOWN)
+
+
+def test_counterexample_is_a_run_without_metrics():
+    Path("tcc.toml").write_text(TINY_TCC + 'system.broken = "unlogged-decision"\n')
+
+    document = json.loads(run_chaosctl("verify tcc.toml --json --html", ExitCode.REGRESSED))
+
+    assert schema_errors("verify", document) == []
+    run = Path(document["counterexample"]["run"])
+    assert f"../{run.name}/report.html" in Path("results/tcc/verify/verify.html").read_text()
+    checked = json.loads(run_chaosctl(f"check {run} --write --json", ExitCode.REGRESSED))
+    assert (checked["metrics"], checked["availability"]) == ({}, [])
+    assert "byte for byte" in run_chaosctl(f"replay {run}")
+    run_chaosctl("report --junit --html")
+    assert "<failure" in (run / "junit.xml").read_text()
+    page = re.sub(r"(?s)<(style|script)>.*?</\1>", "", (run / "report.html").read_text())
+    for report in (run_chaosctl("report --all"), run_chaosctl("report --markdown"), page):
+        assert "Every step is shown" in report
+        assert not re.search("(?i)availability|timeline|seed|no fault starts", report)
+    for name in (run, run / "experiment.toml"):
+        with pytest.raises(BadInput, match="as short as it can"):
+            run_chaosctl(f"shrink {name}")
+
+    (run / "steps.json").write_text("[1]")
+    assert "invalid run file" in run_chaosctl("report")
+
+
+def test_report_draws_every_step_and_no_lost_message():
+    file = Path("election.toml")
+    file.write_text('system = { pattern = "raft-election", nodes = 3, options = { pre_vote = false } }')
+    steps = [
+        Step("n1", "timer", "Voter.wait_for_deadline"),
+        Step("n2", "message", "request_vote", "n1", syncs=0),
+        Step("n2", "sync"),
+        Step("n1", "message", "vote", "n2"),
+        Step("n2", "message", "heartbeat", "n1"),
+    ]
+    scope = Scope(load_plan(file, seed=0, overrides=[], simulate=True))
+    election, _ = write_run(scope, 0, steps, Path("election"))
+    heartbeat = read_steps(election, scope.nodes)[-1]  # With its body, which a duplicate must name.
+    write_run(scope, 0, [*steps, *[heartbeat] * 69, Step("n3", "crash")], Path("results"))
+
+    report = run_chaosctl("report")
+
+    assert len(re.findall("[◄►]", report)) == 72
+    assert report.count("(duplicate)") == 69
+    assert re.search("(?s)wakes from a timer.*begins a slow sync.*finishes its slow sync.*crash.*restart", report)
+
+
+@pytest.mark.parametrize(
+    ("claim", "exit_code"),
+    [("", ExitCode.REGRESSED), ('tolerates=("loss",)', ExitCode.UNKNOWN)],
+    ids=["fail", "unknown"],
+)
+def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
+    Path("greeting.py").write_text(HOSTILE_PATTERN % claim)
+    Path("greeting.toml").write_text('system.pattern = "greeting.py"\nverify = { timers = 0, operations = 0 }')
+
+    text = run_chaosctl("verify greeting.toml --html", exit_code)
+
+    assert '1  n2 receives hello from n1: text "<img>' in text
+    report = run_chaosctl(re.search("Draw it: chaosctl (.*)", text)[1])
+    assert "exits on its own: " in report
+    assert "\x1b" not in text + report
+    run_chaosctl(re.search("Repeat it: chaosctl (.*)", text)[1])
+    for page in ("verify/verify.html", "latest/report.html"):
+        assert "<img>" not in Path("results/greeting", page).read_text()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "advice"),
+    [
+        (f"{EXAMPLES}/echo/echo.toml", "chaosctl sweep"),
+        (f"{EXAMPLES}/services/cut-off-py.toml", "chaosctl sweep"),
+        (f"{EXAMPLES}/tickets/locked.toml", "chaosctl explore"),
+        ("two-phase-commit/postgresql-server-crash", "chaosctl sweep"),
+        ("paxos/one-accepts --memory much", "500MB"),
+        ("paxos/one-accepts --set verify.repeats=1", "duplicates"),
+    ],
+)
+def test_bad_input_says_what_to_do(arguments, advice):
+    with pytest.raises(BadInput, match=advice):
+        run_chaosctl(f"verify {arguments}")
+
+
+def test_log_shows_progress_and_sigterm_prints_what_is_known():
+    Path("tcc.toml").write_text('system.pattern = "tcc"')
+    program = "from chaosctl.cli import main, progress; progress.LOG_INTERVAL_S = 0; main()"
+    command = [sys.executable, "-c", program, "verify", "tcc.toml", "tcc.toml"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        progress = next(line for line in process.stderr if "finished: " in line)
+        process.send_signal(signal.SIGTERM)
+        stdout, _ = process.communicate(timeout=HANG_TIMEOUT_S)
+
+    assert re.match(r"[\d,]+ states, [\d,]+ random runs; finished: operations 1", progress)
+    assert process.returncode == ExitCode.INTERRUPTED
+    assert stdout.count("Interrupted.") == 1
+    assert "slow syncs" in stdout
