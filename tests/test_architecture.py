@@ -221,7 +221,7 @@ def test_at_most_six_broad_excepts() -> None:
     packages = [
         path.relative_to(SOURCE).parts[0] for path, handler in nodes_of_type(ast.ExceptHandler) if is_broad(handler)
     ]
-    assert set(packages) <= {"support", "analysis", "runner", *EXTENSIONS}
+    assert set(packages) <= {"support", "analysis", "runner", "search", *EXTENSIONS}
     assert len(packages) <= MAX_BROAD_EXCEPTS
 
 

@@ -146,9 +146,9 @@ class KeyValue(Workload):
     def small_script(self) -> list[Invocation]:
         """Return operations on one key. Two reads of one write can already show a value that goes back."""
         read = Invocation("read", [0, None])
-        first, second = (Invocation("write", [0, value]) for value in (1, 2))
-        rivals = (Invocation("cas", [0, [1, value]]) for value in (3, 4))
-        return self.spread(first, read, read, second, *rivals)
+        first, second, third = (Invocation("write", [0, value]) for value in (1, 2, 3))
+        rivals = (Invocation("cas", [0, [1, value]]) for value in (4, 5))
+        return self.spread(first, read, read, read, second, read, third, *rivals)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read of `value = KEY`, a write of `[KEY, VALUE]`, a cas of `[KEY, [FROM, TO]]`."""

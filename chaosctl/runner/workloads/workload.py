@@ -42,7 +42,7 @@ MAX_QUOTED_CHARS = 60
 """How much of a malformed reply the history quotes."""
 
 SMALL_SCRIPT_LENGTH = 6
-"""The most operations that `Workload.small_script` returns."""
+"""How many operations `Workload.small_script` draws."""
 
 CONDITION_FAILED = ("precondition-failed", "key-does-not-exist", "key-already-exists", "txn-conflict")
 """Errors that say that the data did not allow an operation."""

@@ -39,7 +39,11 @@ from chaosctl.search.verify.walks import RandomWalk
 from chaosctl.support import garbage_collector
 
 TURNS_PER_ROUND = 100
-"""What one exhaustive search gets at a time. The walks get as much, or a fifth of it if the file names its bounds."""
+"""What one exhaustive search gets at a time."""
+
+WALK_TURNS = 100
+WALK_TURNS_WITH_NAMED_BOUNDS = 10
+"""What the walks get in between. Within named bounds, they add only other random draws and the message log."""
 
 FIRST_WALKS = 50
 """They come before the exhaustive search, which then knows most of the events that the checks read."""
@@ -138,7 +142,7 @@ class Verification:
         process = psutil.Process()
         rounds_left = ROUNDS_FOR_A_SHORTER_ONE
         while time.monotonic() < self._deadline:
-            _advance(walks, TURNS_PER_ROUND // 5 if scope.has_named_bounds else TURNS_PER_ROUND)
+            _advance(walks, WALK_TURNS_WITH_NAMED_BOUNDS if scope.has_named_bounds else WALK_TURNS)
             if self._exhaustive_work and (self.walk_count >= FIRST_WALKS or self.counterexample):
                 self._advance_exhaustive_search()
             if self._exhaustive_work and process.memory_info().rss > max_bytes:
@@ -168,16 +172,21 @@ class Verification:
 
     def _grow(self, operations: int) -> Work[None]:
         """Search with larger and larger bounds. Once they allow a timer, begin the same with one more operation."""
-        for bounds in self.scope.limits.growing():
+        scope = self.scope
+        bounds: Bounds | None = Bounds()
+        while bounds is not None:
             search = yield from self._search(operations, bounds)
-            for node in self.scope.nodes * AUDITS_PER_NODE:
+            for node in scope.nodes * AUDITS_PER_NODE:
                 self.model.audit(node, self._random)
                 yield
             self._shared_variables.require_unchanged()
             if not search.violated:
                 self.finished[operations] = Finished(operations, bounds, search.state_count, frozenset(search.passed))
-            if bounds == Bounds(timers=1) and operations < min(len(self.scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
+            if bounds == Bounds(timers=1) and operations < min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
                 self._exhaustive_work.append(self._grow(operations + 1))
+            # If the protocol has not got far enough for any check, it waits for a timer, and faults would not help.
+            needs_timer = scope.own_checks.isdisjoint(search.passed) and bounds.timers < scope.limits.timers
+            bounds = bounds._replace(timers=bounds.timers + 1) if needs_timer else bounds.grown(scope.limits)
 
     def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:
         """Return a search that has ended. It starts again whenever a check asks for a further kind of event."""

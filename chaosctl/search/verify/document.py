@@ -25,6 +25,8 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     experiment = scope.plan.experiment
     expected = Verdict(experiment.expect.verdict)
     finished = [] if search.doubt else list(search.finished.values())
+    # Large bounds within which no check compared anything would only flatter the others.
+    finished = [each for each in finished if each.compared & scope.own_checks] or finished
     compared = [name for name in search.judge.checks if any(name in each.compared for each in finished)]
 
     violation = None
@@ -90,11 +92,12 @@ def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:
     if scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):
         return f"The search did not finish the bounds in [verify]. {cause}"
 
-    # The checks that every pattern gets pass whenever nothing happens.
-    expect = scope.plan.experiment.expect
-    if not {*scope.pattern.checks, *expect.checks, *expect.violates}.intersection(compared):
-        return "No check of the pattern compared anything within the finished bounds, so they show nothing."
-    for name in expect.violates:
+    if scope.own_checks.isdisjoint(compared):
+        return (
+            "No check of the pattern compared anything within the finished bounds, so they show nothing. "
+            "Allow more time or more timers, or use `chaosctl sweep --swarm`."
+        )
+    for name in scope.plan.experiment.expect.violates:
         if name not in compared:
             return f"{name} should fail, but it {_why_undecided(search, name)}."
     return ""

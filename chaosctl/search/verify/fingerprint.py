@@ -105,7 +105,7 @@ def fingerprint(roots: Iterable[object]) -> bytes:
 
     def walk(values: Iterable[object]) -> None:
         for value in values:
-            kind = type(value)
+            kind: type = type(value)
             if kind in PLAIN:
                 add(value)
                 continue

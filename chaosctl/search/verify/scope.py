@@ -1,4 +1,4 @@
-"""What `verify` searches: the nodes, the operations of the clients, and the bounds on everything that could go on for ever."""
+"""What `verify` searches: the nodes, the clients' operations, and bounds on all that could go on for ever."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -22,15 +22,13 @@ class Bounds(NamedTuple):
     duplicates: int = 0
     slow_syncs: int = 0
 
-    def growing(self) -> Iterator["Bounds"]:
-        """Yield the bounds from zero up to these, raising one field after the other by one."""
-        current = [0] * len(self)
-        yield Bounds(*current)
-        for level in range(1, max(self) + 1):
-            for field, limit in enumerate(self):
-                if level <= limit:
-                    current[field] = level
-                    yield Bounds(*current)
+    def grown(self, limits: "Bounds") -> "Bounds | None":
+        """Return these bounds with the lowest one raised that is below its limit, or None if none is."""
+        below = [name for name in self._fields if getattr(self, name) < getattr(limits, name)]
+        if not below:
+            return None
+        name = min(below, key=self._asdict().__getitem__)
+        return self._replace(**{name: getattr(self, name) + 1})
 
 
 class ClientRequest(NamedTuple):
@@ -69,6 +67,8 @@ class Scope:
         self.has_named_bounds = any(bound is not None for bound in named)
         self.limits = Bounds(*(bound or 0 for bound in named)) if self.has_named_bounds else self._tolerated_bounds()
         """The bounds that the file names, or else the largest that the pattern claims to tolerate."""
+        self.own_checks = {*self.pattern.checks, *plan.experiment.expect.checks, *plan.experiment.expect.violates}
+        """Without the checks that every pattern gets, which pass whenever nothing happens."""
         self.requests = {request.client: request for request in self._requests()}
         has_own_script = bool(plan.experiment.workload.script)
         self.is_script_fixed = has_own_script or self.has_named_bounds or self.table.operations is not None

@@ -15,6 +15,21 @@ from chaosctl.search.verify.exhaustive import Work
 from chaosctl.search.verify.live import LiveRun, SentMessage
 
 LENGTHS = (30, 60, 120, 240)
+CRASH_COUNTS = (0, 0, 1, 2, 4)
+DUPLICATE_COUNTS = (0, 0, 3, 10)
+"""The most that one walk has. Too many would keep the protocol from ever getting far."""
+
+WEIGHT_EXPONENTS = {
+    "prompt": (0, 0),
+    "request": (-2, 0),
+    "late": (-2.5, -1),
+    "timers": (-1.7, -0.3),
+    "sync": (-2, -0.5),
+    "crashes": (-2.5, -1),
+    "duplicates": (-2, -1),
+}
+"""The weight of a kind of step is 10 to the power of a number in this range."""
+
 STEPS_PER_TURN = 5
 
 
@@ -25,11 +40,10 @@ class RandomWalk:
         self._run = run
         self._random = random
         self._left = Counter(run.scope.limits._asdict())
-        self._weights = {kind: 10 ** random.uniform(-2, -0.5) for kind in ("request", "late", "timers", "sync")}
-        self._weights |= {
-            kind: random.choice((0, 10 ** random.uniform(-2.5, -1))) for kind in ("crashes", "duplicates")
-        }
-        self._weights["prompt"] = 1.0
+        self._left["crashes"] = min(self._left["crashes"], random.choice(CRASH_COUNTS))
+        self._left["duplicates"] = min(self._left["duplicates"], random.choice(DUPLICATE_COUNTS))
+        self._weights = {kind: 10 ** random.uniform(*exponents) for kind, exponents in WEIGHT_EXPONENTS.items()}
+        self._writes_first = random.choice((True, False))
         self._late_share = random.choice((0, 0.1, 0.25, 0.5))
         self._slow_share = random.choice((0, 0, 0.1, 0.3))
         self._partition_rate = random.choice((0, 0.03, 0.15))
@@ -78,7 +92,7 @@ class RandomWalk:
             kinds.append("duplicates")
         if self._left["crashes"] and kinds:
             kinds.append("crashes")
-        return [kind for kind in kinds if self._weights[kind]]
+        return kinds
 
     def _step_of(self, kind: str) -> Step | None:
         random, run = self._random, self._run
@@ -91,10 +105,21 @@ class RandomWalk:
                 random.choice([random.choice(run.scope.nodes), *(step.node for step in run.steps[-2:])]), "crash"
             )
         pool = self._pools[kind]
-        message = pool.pop(random.randrange(len(pool)))
+        message = random.choice(self._favorites(kind) or pool)
+        pool.remove(message)
         if run.scope.may_duplicate(message.step.sender):
             self._pools["duplicates"].append(message)
         return message.step
+
+    def _favorites(self, kind: str) -> list[SentMessage]:
+        """Return the messages of a pool that are most likely to matter now, or none to choose among all."""
+        pool, scope = self._pools[kind], self._run.scope
+        if kind == "request" and self._writes_first:
+            reads = scope.plan.workload.idempotent
+            return [message for message in pool if scope.requests[message.step.sender].invocation.f not in reads]
+        if kind == "duplicates" and self._random.choice((True, False)):
+            return pool[-3:]
+        return []
 
     def _timer_step(self) -> Step | None:
         steps, weights = [], []
@@ -107,17 +132,19 @@ class RandomWalk:
         return self._random.choices(steps, weights)[0] if steps else None
 
     def _take(self, step: Step) -> None:
-        """Take a step. Now and then, one of its syncs is slow, or a crash cuts it off."""
-        random = self._random
-        may_crash = self._left["crashes"] and self._weights["crashes"]
-        if random.random() >= self._slow_share or not (self._left["slow_syncs"] or may_crash):
-            self._run.take(step)
+        """Take a step. Now and then, one of its syncs is slow, meets a duplicate, or is cut off by a crash."""
+        random, run, left = self._random, self._run, self._left
+        if random.random() >= self._slow_share or not (left["slow_syncs"] or left["crashes"]):
+            run.take(step)
             return
-        self._run.take(replace(step, syncs=random.choice((0, 0, 1))))
-        if self._run.steps[-1].syncs is None:
+        run.take(replace(step, syncs=random.choice((0, 0, 1))))
+        if run.steps[-1].syncs is None:
             return
-        if may_crash and (not self._left["slow_syncs"] or random.choice((True, False, False))):
-            self._left["crashes"] -= 1
-            self._run.take(Step(step.node, "crash"))
-        else:
-            self._left["slow_syncs"] -= 1
+        is_slow = left["slow_syncs"] > 0
+        left["slow_syncs"] -= is_slow
+        if is_slow and step.kind == "message" and left["duplicates"] and random.random() < 0.5:
+            left["duplicates"] -= 1
+            run.take(step)
+        if left["crashes"] and (not is_slow or random.random() < 0.25):
+            left["crashes"] -= 1
+            run.take(Step(step.node, "crash"))

@@ -126,6 +126,8 @@ def _find_too_few_commits(
 
     transfer_text = legs_text(legs)
     why = f"{len(acknowledged)} transfers of {transfer_text} were acknowledged, but only {committed_count} took effect."
+    if len(acknowledged) == 1:
+        why = f"A transfer of {transfer_text} was acknowledged, but did not take effect."
     evidence = [*_answer_evidence(acknowledged, transfer_text), *_branch_evidence(incomplete)]
     may_commit = [transaction for transaction in incomplete if not transaction.events_of_type(Aborted)]
     if len(acknowledged) > committed_count + len(may_commit):
@@ -152,6 +154,10 @@ def _find_too_many_commits(legs: Legs, calls: list[Call], transactions: list[Tra
             f"{len(committed)} transfers of {transfer_text} took effect, "
             f"but of {len(calls)} requests {len(refused)} were refused."
         )
+        if len(calls) == 1:
+            why = f"A transfer of {transfer_text} " + (
+                "was refused, but took effect." if refused else "took effect twice."
+            )
         return violated(why, *_answer_evidence(refused or acknowledged, transfer_text), *_branch_evidence(committed))
     return None
 
