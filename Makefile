@@ -108,6 +108,10 @@ versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate
 violations: $(VENV)/.developer  ## Check that every broken variant and mutant fails, in its own experiment and in a blind search (BLIND).
 	$(BIN)/python -m tests.mutants.first_violation --check $(BLIND)
 
+.PHONY: counterexamples
+counterexamples: $(VENV)/.developer  ## Run every broken variant and mutant through `verify`, and list those that it finds: 20 CPU minutes.
+	$(BIN)/python -m tests.mutants.counterexamples
+
 .PHONY: mutation
 mutation: $(VENV)/.developer  ## Count random mutations of the patterns and the judge that go undetected (MUTANTS="--subject judge --count 100").
 	$(BIN)/python -m tests.mutants.mutation $(MUTANTS)

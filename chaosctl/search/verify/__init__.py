@@ -4,7 +4,7 @@
     machine.py          one node, which moves only when it gets an input
     model.py            each node as a state machine, whose states `fingerprint.py` tells apart
     exhaustive.py       every run of those state machines within the bounds. Start here.
-    walks.py            random runs, which go deeper and prove nothing
+    walks.py            random runs, which go deeper and prove nothing. `coverage.py` guides them.
     observations.py     the recording of a run, and what the checks say about it
     live.py             the same steps on nodes from which nothing is left out
     counterexample.py   a violation, shortened and written as an ordinary run
@@ -29,9 +29,9 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.runtimes.guard import GUARD
 from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
 from chaosctl.search.verify.counterexample import JudgedRun, judged_run, shrinking, steps_of
+from chaosctl.search.verify.coverage import Coverage
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Trace, Work
 from chaosctl.search.verify.fingerprint import SharedVariables
-from chaosctl.search.verify.live import LiveRun
 from chaosctl.search.verify.model import Model
 from chaosctl.search.verify.observations import Judge
 from chaosctl.search.verify.scope import Bounds, CannotVerify, Scope
@@ -222,9 +222,9 @@ class Verification:
     # The random walks.
 
     def _walk(self) -> Work[None]:
+        coverage = Coverage()
         for number in count():
-            run = LiveRun(self.scope, self._random.getrandbits(16))
-            yield from RandomWalk(run, self._random).walk()
+            run = yield from RandomWalk(self.scope, coverage, self._random).walk()
             violated, passed = self.judge.judge(run.log.finish(), has_messages=True)
             self.walk_count += 1
             self.compared_in_walks |= passed

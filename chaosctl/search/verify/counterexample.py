@@ -84,7 +84,7 @@ def steps_of(model: Model, path: Trace) -> list[Step]:
 def shrinking(
     run: JudgedRun, play: Callable[[int, list[Step]], JudgedRun], is_as_bad: Callable[[JudgedRun], bool]
 ) -> Iterator[JudgedRun]:
-    """Yield the smallest counterexample so far after each attempt, until no step and no pair of steps can be left out."""
+    """Yield the smallest counterexample so far after each attempt, until no step or pair can be left out."""
     size_before = None
     while run.size != size_before:
         size_before = run.size

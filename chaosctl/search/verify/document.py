@@ -38,7 +38,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         folder, run_verdict = write_run(scope, found.seed, found.steps, results)
         violation = Violation(violates=sorted(found.violated), why=run_verdict.why, steps=found.steps, run=str(folder))
         verdict, why, exit_code = Verdict.FAIL, run_verdict.why, ExitCode(run_verdict.exit_code)
-        why_unknown = _why_not_blamed(scope, found)
+        why_unknown = why_not_blamed(scope, found)
         if run_verdict.verdict is not Verdict.FAIL:
             why_unknown = (
                 "A violation did not happen again. To find the cause, run `chaosctl sweep --check-determinism`."
@@ -50,7 +50,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     return VerifyDocument(
         schema=SCHEMA_VERSION,
         experiment=experiment.name,
-        system=experiment.system.subject,
+        system=experiment.system.text(),
         verdict=verdict.value,
         why=why,
         expected=expected.value,
@@ -80,10 +80,9 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
 def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:
     """Return why a search without a violation is no pass, or "" if it is one."""
     scope = search.scope
-    if search.doubt:
-        return search.doubt
-    for name, why in search.judge.misfits.items():
-        return f"{name}: {why}"
+    misfit = next((f"{name}: {why}" for name, why in search.judge.misfits.items()), "")
+    if search.doubt or misfit:
+        return search.doubt or misfit
 
     limit = "--memory" if search.is_memory_full else "--time"
     cause = "It was interrupted." if search.end == "interrupt" else f"Raise {limit}, or use fewer nodes or operations."
@@ -103,7 +102,7 @@ def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:
     return ""
 
 
-def _why_not_blamed(scope: Scope, found: JudgedRun) -> str:
+def why_not_blamed(scope: Scope, found: JudgedRun) -> str:
     """Return why a counterexample may be outside of what the pattern promises, or "" if it is within that.
 
     Late messages explain any order of deliveries, and paused nodes any order of timers.

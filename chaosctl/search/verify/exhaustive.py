@@ -12,7 +12,7 @@ prevents a step of another, and three reductions follow from that. None of them 
    candidate per node is a state of the system. This is the subset construction of automata theory. A state is skipped
    if another with the same messages and the same history has all its candidates.
 3. If a node can send something and remain as it is, as with a refusal, that is the only move taken from there. More
-   messages only allow more.
+   messages only allow more. For the same reason, a timer never fires if it would only end a task with nothing to do.
 
 Each move adds a message or an observation. So the search goes through the states by the number of those, and can forget
 each level when it is done (the sweep-line method). The first violation that it meets is among the smallest.
@@ -79,6 +79,8 @@ sequence of each node.
 
 
 class Move(NamedTuple):
+    """All ways in which a node can have one effect at one price, as the states that it may then be in."""
+
     effect: Effect
     cost: Cost
     candidates: frozenset[Candidate]

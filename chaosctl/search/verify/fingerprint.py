@@ -7,7 +7,7 @@ content we cannot see is an error. The other mistake is harmless: equal states w
 Variables of modules and classes belong to no node. `SharedVariables` notices when a pattern changes one.
 """
 
-import datetime
+import datetime as dt
 import gc
 import logging
 import marshal
@@ -55,7 +55,7 @@ WITHOUT_OWN_STATE = (
 )
 
 KNOWN_BY_REPR = (
-    *(Enum, range, slice, complex, bytearray, count, Decimal, datetime.date, datetime.timedelta, re.Pattern),
+    *(Enum, range, slice, complex, bytearray, count, Decimal, dt.date, dt.timedelta, re.Pattern),
     *(msgspec.UnsetType, msgspec.json.Decoder, types.GenericAlias, types.UnionType, types.EllipsisType),
 )
 
@@ -184,8 +184,8 @@ _PartsOf = Callable[[Any], Iterable[object]]
 
 
 @cache
-def _rule_for(kind: type) -> tuple[object, _PartsOf | None, bool]:
-    """Return a word that stands for a type, the function that lists the parts of an instance, and if those can change."""
+def _rule_for(kind: type) -> tuple[object, _PartsOf | None, bool]:  # noqa: PLR0911 - one for each family of types.
+    """Return a word for a type, the function that lists the parts of an instance, and whether those can change."""
     tag = (id(kind),)
     if issubclass(kind, WITHOUT_OWN_STATE):
         return tag, None, False

@@ -26,6 +26,8 @@ _ID_FIELD = re.compile(r',"(?:msg_id|in_reply_to)":\d+')
 
 @dataclass(eq=False, slots=True)
 class SentMessage:
+    """A message to another node, or a request of a client."""
+
     step: Step
     """The step that delivers it."""
     line: bytes
@@ -45,6 +47,8 @@ class LiveRun:
         """The steps that were taken."""
         self.messages: list[SentMessage] = []
         """All that can arrive, oldest first."""
+        self.output: list[bytes] = []
+        """The bodies of all that the node of the last step has written in it."""
         self.machines = {node: _LiveMachine(self, node) for node in scope.nodes}
         self._copies: Counter[Step] = Counter()
         self._by_link_and_type: defaultdict[tuple[str, str, str], list[SentMessage]] = defaultdict(list)
@@ -73,6 +77,7 @@ class LiveRun:
 
         A list of steps so keeps its meaning when some are left out, or when the messages carry other times.
         """
+        self.output = []
         machine = self.machines[step.node]
         is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
         taken = self._apply(machine, step)
@@ -86,6 +91,7 @@ class LiveRun:
     def route(self, node: str, line: bytes) -> bytes | None:
         """Record a line of a node. Return the line to deliver if it is a message to that node itself."""
         envelope = decode_envelope(line)
+        self.output.append(bytes(envelope.body))
         is_for_client = envelope.dest in self.scope.requests
         if is_for_client:
             self._record_sent(envelope)

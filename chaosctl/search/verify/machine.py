@@ -58,7 +58,7 @@ class Machine:
     def note_timer(self, timer: Timer) -> None:
         """Take a timer that has just started."""
 
-    # The inputs. Each returns when all tasks wait, and raises RunError if the node makes a call that no simulation allows.
+    # The inputs. Each returns when all tasks wait, and raises RunError for a call that no simulation allows.
 
     def restart(self) -> None:
         """Start the node. If it runs, crash it first, so that it loses all that it has not synced."""
@@ -163,7 +163,7 @@ class Machine:
 
 
 def timer_length_ns(timer: Timer) -> int:
-    """Return how far a timer moves the clock. It is at least 1 ns more than asked, so a deadline is then surely over."""
+    """Return how far a timer moves the clock. It is 1 ns more than asked, so a deadline is then surely over."""
     return to_ns(min(max(timer.seconds, 0), MAX_TIMER_S)) + 1
 
 

@@ -223,6 +223,8 @@ class ModelCalls(RoleCalls):
 
 
 class ModelNode(Node):
+    """A real node whose roles have `ModelCalls`."""
+
     calls_class = ModelCalls
 
     def state(self) -> list[object]:

@@ -6,15 +6,18 @@ likely each kind of step is (A. Groce et al., "Swarm Testing", 2012).
 """
 
 from collections import Counter
+from collections.abc import Hashable
 from random import Random
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.search.verify.coverage import BehaviorReader, Coverage, Prefix
 from chaosctl.search.verify.exhaustive import Work
 from chaosctl.search.verify.live import LiveRun, SentMessage
+from chaosctl.search.verify.scope import Scope
 
-LENGTHS = (30, 60, 120, 240)
+LENGTHS = (15, 30, 60, 120)
 CRASH_COUNTS = (0, 0, 1, 2, 4)
 DUPLICATE_COUNTS = (0, 0, 3, 10)
 """The most that one walk has. Too many would keep the protocol from ever getting far."""
@@ -36,10 +39,15 @@ STEPS_PER_TURN = 5
 class RandomWalk:
     """Chooses the steps of one run. Most messages are *prompt*, and arrive before anything else is likely to happen."""
 
-    def __init__(self, run: LiveRun, random: Random) -> None:
-        self._run = run
+    def __init__(self, scope: Scope, coverage: Coverage, random: Random) -> None:
+        self._prefix = coverage.choose(random)
+        self._run = LiveRun(scope, self._prefix.seed)
+        self._coverage = coverage
+        self._behaviors = BehaviorReader()
+        self._shown: set[Hashable] = set()
+        self._used = self._prefix.used.copy()
         self._random = random
-        self._left = Counter(run.scope.limits._asdict())
+        self._left = Counter(scope.limits._asdict()) - self._used
         self._left["crashes"] = min(self._left["crashes"], random.choice(CRASH_COUNTS))
         self._left["duplicates"] = min(self._left["duplicates"], random.choice(DUPLICATE_COUNTS))
         self._weights = {kind: 10 ** random.uniform(*exponents) for kind, exponents in WEIGHT_EXPONENTS.items()}
@@ -52,29 +60,42 @@ class RandomWalk:
         self._pools: dict[str, list[SentMessage]] = {"request": [], "prompt": [], "late": [], "duplicates": []}
         self._known_count = 0
 
-    def walk(self) -> Work[None]:
+    def walk(self) -> Work[LiveRun]:
         """Take steps until the walk has its length, or nothing more can happen."""
         with self._run:
+            for number, known_step in enumerate(self._prefix.steps):
+                self._sort_new_messages(late_share=0.8)  # They have been passed over so far.
+                self._record(known_step, may_end_prefix=False)
+                if number % STEPS_PER_TURN == 0:
+                    yield
+            self._set_arrived_aside()
             for number in range(self._random.choice(LENGTHS)):
-                self._sort_new_messages()
+                self._sort_new_messages(self._late_share)
                 kinds = self._possible_kinds()
                 if not kinds:
-                    return
+                    break
                 (kind,) = self._random.choices(kinds, [self._weights[kind] for kind in kinds])
-                self._left[kind] -= 1
+                self._use(kind)
                 if step := self._step_of(kind):
                     self._take(step)
                 if number % STEPS_PER_TURN == 0:
                     yield
+        return self._run
 
-    def _sort_new_messages(self) -> None:
+    def _set_arrived_aside(self) -> None:
+        for pool in self._pools.values():
+            pool[:] = [message for message in pool if not message.arrivals]
+        arrived = (message for message in self._run.messages if message.arrivals)
+        self._pools["duplicates"] = [each for each in arrived if self._run.scope.may_duplicate(each.step.sender)]
+
+    def _sort_new_messages(self, late_share: float) -> None:
         random, scope = self._random, self._run.scope
         if random.random() < self._partition_rate:
             self._isolated = random.choice(("", *scope.nodes))
         for message in self._run.messages[self._known_count :]:
             if message.step.sender in scope.requests:
                 pool = "request"
-            elif self._isolated in (message.step.sender, message.step.node) or random.random() < self._late_share:
+            elif self._isolated in (message.step.sender, message.step.node) or random.random() < late_share:
                 pool = "late"
             else:
                 pool = "prompt"
@@ -84,7 +105,7 @@ class RandomWalk:
     def _possible_kinds(self) -> list[str]:
         machines = self._run.machines.values()
         kinds = [kind for kind in ("request", "prompt", "late") if self._pools[kind]]
-        if any(machine.is_syncing for machine in machines):
+        if self._syncing_nodes():
             kinds.append("sync")
         if self._left["timers"] and any(machine.scheduler.timers for machine in machines):
             kinds.append("timers")
@@ -99,11 +120,10 @@ class RandomWalk:
         if kind == "timers":
             return self._timer_step()
         if kind == "sync":
-            return Step(random.choice([node for node, machine in run.machines.items() if machine.is_syncing]), "sync")
-        if kind == "crashes":  # A node that has just acted has the most to forget.
-            return Step(
-                random.choice([random.choice(run.scope.nodes), *(step.node for step in run.steps[-2:])]), "crash"
-            )
+            return Step(random.choice(self._syncing_nodes()), "sync")
+        if kind == "crashes":  # A node that is syncing, or has just acted, has the most to forget.
+            victims = [random.choice(run.scope.nodes), *(step.node for step in run.steps[-2:])]
+            return Step(random.choice(self._syncing_nodes() or victims), "crash")
         pool = self._pools[kind]
         message = random.choice(self._favorites(kind) or pool)
         pool.remove(message)
@@ -119,7 +139,11 @@ class RandomWalk:
             return [message for message in pool if scope.requests[message.step.sender].invocation.f not in reads]
         if kind == "duplicates" and self._random.choice((True, False)):
             return pool[-3:]
-        return []
+        syncing = self._syncing_nodes()
+        return [message for message in pool if message.step.node in syncing] if syncing else []
+
+    def _syncing_nodes(self) -> list[str]:
+        return [node for node, machine in self._run.machines.items() if machine.is_syncing]
 
     def _timer_step(self) -> Step | None:
         steps, weights = [], []
@@ -135,16 +159,31 @@ class RandomWalk:
         """Take a step. Now and then, one of its syncs is slow, meets a duplicate, or is cut off by a crash."""
         random, run, left = self._random, self._run, self._left
         if random.random() >= self._slow_share or not (left["slow_syncs"] or left["crashes"]):
-            run.take(step)
-            return
-        run.take(replace(step, syncs=random.choice((0, 0, 1))))
-        if run.steps[-1].syncs is None:
+            self._record(step)
             return
         is_slow = left["slow_syncs"] > 0
-        left["slow_syncs"] -= is_slow
+        self._record(replace(step, syncs=random.choice((0, 0, 1))), may_end_prefix=False)
+        if run.steps[-1].syncs is None:
+            return
+        if is_slow:
+            self._use("slow_syncs")
         if is_slow and step.kind == "message" and left["duplicates"] and random.random() < 0.5:
-            left["duplicates"] -= 1
-            run.take(step)
+            self._use("duplicates")
+            self._record(step)
         if left["crashes"] and (not is_slow or random.random() < 0.25):
-            left["crashes"] -= 1
-            run.take(Step(step.node, "crash"))
+            self._use("crashes")
+            self._record(Step(step.node, "crash"))
+
+    def _use(self, bound: str) -> None:
+        self._left[bound] -= 1
+        self._used[bound] += 1
+
+    def _record(self, step: Step, *, may_end_prefix: bool = True) -> None:
+        """Take a step, and tell the coverage of each behavior that this walk has not shown before."""
+        run = self._run
+        was_syncing = run.machines[step.node].is_syncing
+        run.take(step)
+        for behavior in self._behaviors.read(step, run.output, was_syncing=was_syncing):
+            if may_end_prefix and behavior not in self._shown:
+                self._coverage.note(behavior, Prefix(run.seed, run.steps, self._used))
+            self._shown.add(behavior)

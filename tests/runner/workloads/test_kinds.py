@@ -331,7 +331,7 @@ def test_a_small_script_is_always_the_same_and_uses_several_nodes(kind):
     workload = workload_type(workload_type.Options(), NODES, {})
     script = workload.small_script()
     assert script == workload.small_script()
-    assert len(script) <= 6
+    assert len(script) <= 10
     assert [operation.node for operation in script[:2]] == ["n1", "n2"]
     assert all(each.node in NODES and each.f in workload.operations and workload.request(each) for each in script)
 

@@ -319,7 +319,7 @@ def test_transfers_are_matched_by_legs():
     run = RecordingBuilder(COMMITTED).call("transfer", 0, 20, value={"from": "a1", "to": "a0", "amount": 5})
     result = run.check("ack-truth")
     assert result.result == "fail"
-    assert result.why == "1 transfers of 5 from a1 to a0 were acknowledged, but only 0 took effect."
+    assert result.why == "A transfer of 5 from a1 to a0 was acknowledged, but did not take effect."
 
 
 @pytest.mark.parametrize(
