@@ -23,6 +23,7 @@ SCRIPTS = (
     "proxy",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
     "swarm",
+    "verify",
     "election_timeout",
     "failure_detectors",
     "queueing",

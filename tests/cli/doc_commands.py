@@ -153,7 +153,6 @@ def _shorten_search(words: list[str]) -> list[str]:
     """Return a search with few seeds or schedules, and any other command unchanged."""
     name, *arguments = words
     limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--limit", "20")}
-    limits["verify"] = ("--time", "1s")
     if name not in limits:
         return words
 

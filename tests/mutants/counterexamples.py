@@ -26,9 +26,10 @@ CORRECT_TIME_FACTOR = 3
 
 HEAD = """# Which planted bugs `verify` finds
 
-`make counterexamples` writes this page. It gave each broken variant and mutant {seconds:g} CPU seconds, with default options and no
-script or faults of its own, and found **{found} of {total}**. Of the others, {out_of_reach} are known to fail only a threshold, or a check that needs true
-times or a run that has come to rest. Many of the rest need another option, a lost disk, an operator or a long log.
+`make counterexamples` writes this page. It gave each broken variant and mutant {seconds:g} CPU seconds,
+with default options and no script or faults of its own, and found **{found} of {total}**. Of the others,
+{out_of_reach} were planted for a threshold, or for a check that needs true times or a run that has come to rest.
+The rest may need more time, another option or workload, a lost disk, an operator or a long log.
 `make violations` finds all of them with aimed experiments.
 
 | pattern | found | not found | not found, and their check cannot decide |
