@@ -31,7 +31,6 @@ from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
 from chaosctl.search.verify.counterexample import JudgedRun, judged_run, shrinking, steps_of
 from chaosctl.search.verify.coverage import Coverage
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Trace, Work
-from chaosctl.search.verify.fingerprint import SharedVariables
 from chaosctl.search.verify.model import Model
 from chaosctl.search.verify.observations import Judge
 from chaosctl.search.verify.scope import Bounds, CannotVerify, Scope
@@ -96,7 +95,7 @@ class Verification:
         self._wanted = self.judge.checks.keys() & plan.experiment.expect.violates
         self._play = partial(judged_run, self.scope, self.judge)
         self._memo = Memo(self.model, self.judge)
-        self._shared_variables = SharedVariables(self.scope)
+        self._shared_variables = self.model.shared_variables
         self._random = random_stream(plan.seed, "verify")
         self._exhaustive_work: deque[Work[None]] = deque()
         self._searches: dict[int, ExhaustiveSearch] = {}

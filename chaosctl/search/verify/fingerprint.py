@@ -15,7 +15,7 @@ import re
 import sys
 import types
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
 from contextlib import suppress
 from contextvars import Context, ContextVar
 from decimal import Decimal
@@ -59,7 +59,7 @@ KNOWN_BY_REPR = (
     *(msgspec.UnsetType, msgspec.json.Decoder, types.GenericAlias, types.UnionType, types.EllipsisType),
 )
 
-KNOWN_BY_IDENTITY = (type, types.CodeType, types.ModuleType, types.MethodDescriptorType, type(cache(int)))
+KNOWN_BY_IDENTITY = (type, types.CodeType, types.ModuleType, types.MethodDescriptorType)
 
 WITH_UNORDERED_DICTS = (NodeStore, Tables, DuplicateFilter)
 """No role can tell in which order their keys were added. In any other dict, that order is a part of the state."""
@@ -96,8 +96,17 @@ class InvisibleState(CannotVerify):
         )
 
 
-def fingerprint(roots: Iterable[object]) -> bytes:
-    """Return a hash of all that these objects refer to, which is valid in this process. Raises InvisibleState."""
+def fingerprint(roots: Iterable[object], shared_ids: Container[int] = ()) -> bytes:
+    """Return a hash of all that these objects refer to, which is valid in this process. Raises InvisibleState.
+
+    An object with one of the `shared_ids` differs from an equal one, as with `IDLE, BUSY = object(), object()`.
+    """
+    words, _ = _describe(roots, shared_ids)
+    return blake2b(marshal.dumps(words, 2), digest_size=16).digest()  # Later versions depend on reference counts.
+
+
+def _describe(roots: Iterable[object], shared_ids: Container[int]) -> tuple[list[object], list[object]]:
+    """Return plain values that stand for all that these objects refer to, and the mutable objects among that."""
     words: list[object] = []
     add = words.append
     numbers: dict[int, int] = {}
@@ -116,6 +125,8 @@ def fingerprint(roots: Iterable[object]) -> bytes:
                     continue
                 numbers[id(value)] = len(numbers)
                 visited.append(value)
+                if id(value) in shared_ids:
+                    tag = (id(value),)
             add(tag)
             if parts_of is not None:
                 try:
@@ -129,7 +140,7 @@ def fingerprint(roots: Iterable[object]) -> bytes:
         walk(roots)
     except RecursionError as error:
         raise CannotVerify("The state of a node is nested too deeply to compare it.") from error
-    return blake2b(marshal.dumps(words, 2), digest_size=16).digest()  # Later versions depend on reference counts.
+    return words, visited
 
 
 class SharedVariables:
@@ -148,6 +159,8 @@ class SharedVariables:
             if name in role_modules or getattr(module, "__dict__", {}).get("__file__") in user_files
         ]
         self._before = self._fingerprints()
+        _, objects = _describe((value for name, value in self._variables() if name in self._before), ())
+        self.objects_by_id = {id(each): each for each in objects}
 
     def require_unchanged(self) -> None:
         """Raise CannotVerify with the name of a variable that has changed."""
@@ -167,14 +180,14 @@ class SharedVariables:
 
     def _variables(self) -> Iterator[tuple[str, object]]:
         for module in self._modules:
-            owners: dict[str, Any] = {module.__name__: module}
+            owners: dict[str, Any] = {"": module}
             for value in vars(module).values():
                 if isinstance(value, type) and value.__module__ == module.__name__ and not issubclass(value, Enum):
-                    owners[f"{module.__name__}.{value.__name__}"] = value
+                    owners[f"{value.__name__}."] = value
             for prefix, owner in owners.items():
                 for name, value in vars(owner).items():
                     if not name.startswith("__") and not isinstance(value, Pattern):
-                        yield f"{prefix}.{name}", value
+                        yield f"{prefix}{name} in {module.__file__}", value
 
 
 # How each type is read.
@@ -199,6 +212,8 @@ def _rule_for(kind: type) -> tuple[object, _PartsOf | None, bool]:  # noqa: PLR0
         return tag, _PARTS_BY_TYPE[kind], kind not in (tuple, frozenset, types.MethodType, types.BuiltinMethodType)
     if issubclass(kind, WITH_UNORDERED_DICTS):
         return tag, lambda value: map(_in_key_order, vars(value).values()), True
+    if issubclass(kind, Awaitable) and kind.__module__ == "builtins":  # Such as one step of an async generator.
+        return tag, gc.get_referents, True
     if issubclass(kind, Iterator) and kind.__module__ in ("builtins", "collections", "_collections"):
         return tag, _iterator_parts, True
     return tag, _instance_rule(kind), not issubclass(kind, tuple)
@@ -254,6 +269,13 @@ def _iterator_parts(iterator: Iterator[object]) -> list[object]:
     return [position, *gc.get_referents(iterator)]
 
 
+def _cached_function_parts(function: Any) -> list[object]:
+    """List which function this is. If a node has made it, its cache is a state of that node, which nobody can list."""
+    if "<locals>" in getattr(function, "__qualname__", "<locals>") or hasattr(function.__wrapped__, "__self__"):
+        raise InvisibleState(function)
+    return [id(function)]
+
+
 def _context_parts(context: Context) -> list[object]:
     variables = sorted((variable for variable in context if variable not in LOG_VARIABLES), key=id)
     return [(id(variable), context[variable]) for variable in variables]
@@ -272,6 +294,7 @@ _PARTS_BY_TYPE: dict[type, _PartsOf] = {
     BaseException: lambda error: error.args,
     Random: lambda random: (hash(random.getstate()),),
     Context: _context_parts,
+    type(cache(int)): _cached_function_parts,
     RoleStore: lambda store: [value for value in vars(store).values() if type(value) is str],  # Which role's it is.
     partial: lambda call: (call.func, call.args, call.keywords),
     types.FunctionType: lambda function: (

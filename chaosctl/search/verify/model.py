@@ -23,7 +23,7 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.node.stepper import Timer
 from chaosctl.node.wire import encode, tag_of
 from chaosctl.runner.cluster.router import decode_envelope, decode_header
-from chaosctl.search.verify.fingerprint import fingerprint
+from chaosctl.search.verify.fingerprint import SharedVariables, fingerprint
 from chaosctl.search.verify.machine import Machine, timer_length_ns
 from chaosctl.search.verify.observations import Observation, observation_in
 from chaosctl.search.verify.scope import CannotVerify, Scope
@@ -73,6 +73,7 @@ class Model:
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
+        self.shared_variables = SharedVariables(scope)
         self.lines: list[bytes] = []
         """By the number of the message. The requests of the clients come first."""
         self.inboxes = dict.fromkeys(scope.nodes, 0)
@@ -288,7 +289,7 @@ class ModelMachine(Machine):
         for number, (_, timer) in enumerate(self.timers()):
             if FIRST_TIMER - number != without:
                 roots += timer, self._due_ns[timer]
-        return fingerprint(roots)
+        return fingerprint(roots, self.model.shared_variables.objects_by_id)
 
     def lasting_fingerprint(self) -> bytes:
         """Return the fingerprint of what survives a crash."""
