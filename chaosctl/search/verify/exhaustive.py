@@ -179,7 +179,7 @@ class Memo:
 
     def _endings(self, so_far: Transition, taken: Input, budget: Cost) -> Iterator[Transition]:
         """Apply an input. If that starts a sync, it may finish at once, be slow, or be cut off by a crash."""
-        check_sync_count(so_far.after.node, len(so_far.inputs))
+        check_sync_count(so_far.after.node, so_far.inputs.count(SYNC))
         after, messages, observations, _ = self.model.react(so_far.after, taken)
         reads = self.reads[Timing.NO_ORDER]
         done = so_far._replace(

@@ -139,7 +139,10 @@ class Machine:
         self.scope.input_count += 1
         failure = self._run_tasks()
         for line in self._output:  # The list grows with each message to itself.
-            own_line = self.route(line)
+            try:
+                own_line = self.route(line)
+            except msgspec.DecodeError as error:
+                raise CannotVerify(f"{self.name} sent a malformed message or event: {error}.") from error
             if own_line is not None and not failure:
                 self.node.receive(own_line)
                 failure = self._run_tasks()
@@ -153,11 +156,13 @@ class Machine:
         """Run until all tasks wait. Return the exception of a role in one line, or ""."""
         try:
             self.scheduler.run()
-        except (ForeignAwait, NotInSimulationError) as error:
+        except NotInSimulationError as error:
+            raise RunError(f"{self.name}: {error}") from error
+        except ForeignAwait as error:
             raise RunError(f"{self.name}: {blame(error)}") from error
         except (CannotVerify, MemoryError):
             raise
-        except Exception as error:  # A role may raise anything, and the run that leads to it is a counterexample.
+        except (Exception, SystemExit) as error:  # The run that leads to it is a counterexample.
             return f"raised {summarize(error)}"
         return ""
 

@@ -21,7 +21,7 @@ from chaosctl.runner.cluster.router import Envelope, decode_header, decode_objec
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS
 from chaosctl.runner.workloads.operation_log import OperationLog, Sender, outcome_of, outcome_without_reply
 from chaosctl.runner.workloads.workload import Outcome
-from chaosctl.search.verify.scope import Scope
+from chaosctl.search.verify.scope import CannotVerify, Scope
 from chaosctl.support.units import NS_PER_MS
 
 STEP_NS = NS_PER_MS
@@ -46,7 +46,9 @@ class Observation(NamedTuple):
 
 
 def observation_in(envelope: Envelope, scope: Scope) -> Observation | None:
-    """Return what a line of a node shows to the checks, or None for a message to a node or a report of a sync."""
+    """Return what a line of a node shows to the checks, if anything. Raises CannotVerify if it is for nobody."""
+    if envelope.dest not in (RUNNER, INIT_CLIENT, *scope.requests, *scope.nodes):
+        raise CannotVerify(f"{envelope.src} sent a message to {envelope.dest!r}, which is neither a node nor a client.")
     if envelope.dest == RUNNER and decode_header(envelope.body).type == "event":
         return Observation("event", _decode_event(envelope.body).event, bytes(envelope.body))
     if envelope.dest == INIT_CLIENT and decode_header(envelope.body).type == "init_ok":
