@@ -28,6 +28,8 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     # Large bounds within which no check compared anything would only flatter the others.
     finished = [each for each in finished if each.compared & scope.own_checks] or finished
     compared = [name for name in search.judge.checks if any(name in each.compared for each in finished)]
+    # A check may read the message log in only some runs. The exhaustive search has not judged those.
+    compared = [name for name in compared if name not in search.judge.message_readers]
 
     violation = None
     if (found := search.counterexample) is None:
@@ -141,6 +143,11 @@ def _held_fixed(search: Verification) -> Iterator[str]:
         yield 'Each request of a client arrived once, because `tolerates` lacks "duplicate-request".'
     if not scope.may_duplicate(scope.nodes[0]):
         yield 'Of equal messages between two nodes only one arrived, because `tolerates` lacks "duplicate".'
+    else:
+        yield "A message that equals an earlier one counted as a duplicate, even if its node had sent both."
+    starts = [start for state in search.model.unstarted.values() for start in state.reactions.values()]
+    if any(start.after.is_syncing for start in starts):
+        yield "No sync during a node's first start was slow or cut off by a crash."
     yield "Tasks that wake together ran in one order, and each client took the first answer."
     yield "No disk lost what it had synced, and no operator stepped in."
     if scope.plan.experiment.faults or scope.plan.experiment.expect.thresholds:
