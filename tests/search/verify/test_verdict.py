@@ -1,0 +1,176 @@
+"""A pass claims only what was checked, and no pattern or check makes the search hang or crash."""
+
+from pathlib import Path
+
+import pytest
+
+from chaosctl.support.errors import ExitCode, RunError
+from tests.search.verify.conftest import result_of, search_of, verify, work, write_toy
+
+PING_PONG = """
+async def work(self):
+    await self.sleep(1)
+    await self.send(self.peer, Ping())
+
+async def on_ping(self, ping: Ping):
+    await self.send(self.peer, Ping(number=ping.number + 1))
+"""
+
+CHECK = """
+from chaosctl import passed, violated
+from chaosctl.analysis.history.events import node_events
+
+class Own:
+    needs = ()
+
+    def judge(self, recording):
+        if node_events(recording, "first") and node_events(recording, "second"):
+            %s
+        return passed("Not both.", runs=1)
+"""
+
+
+def write_toy_with_check(last_line):
+    Path("own.py").write_text(CHECK % last_line)
+    write_toy(work("for name in ('second', 'first'):\n    await self.sleep(1)\n    self.emit(name)"), check="own.py")
+
+
+def assert_unknown(result, words):
+    assert result["verdict"] == "unknown"
+    assert words in result["why"]
+
+
+def test_nothing_compared_is_unknown():
+    write_toy("async def start(self): pass")
+    assert_unknown(verify("timers = 1"), "compared anything")
+
+
+@pytest.mark.parametrize(("limit", "advice"), [({"seconds": 0}, "--time"), ({"max_bytes": 1}, "--memory")])
+def test_search_without_time_or_memory_is_unknown(limit, advice):
+    write_toy(work("pass"))
+    assert_unknown(result_of(search_of("timers = 1"), **limit), advice)
+
+
+@pytest.mark.usefixtures("without_walks")
+def test_endless_search_can_be_interrupted_and_claims_only_the_finished_bounds():
+    write_toy(PING_PONG)
+    search = search_of("timers = 1")
+
+    def interrupt():
+        if search.state_count > 50:
+            raise KeyboardInterrupt
+
+    result = result_of(search, on_progress=interrupt)
+
+    assert_unknown(result, "did not finish the bounds in [verify]")
+    assert [each["timers"] for each in result["finished"]] == [0]
+    assert result["exit_code"] == ExitCode.INTERRUPTED
+
+
+def test_interrupt_inside_a_role_is_no_violation():
+    write_toy(work("raise KeyboardInterrupt"))
+    assert_unknown(verify("timers = 1"), "interrupted")
+
+
+@pytest.mark.parametrize(
+    ("body", "words"),
+    [
+        ("while True: await self.send('n1', Ping())", "without waiting"),
+        ("while True:\n    self.store.put('x', 1)\n    await self.store.sync()", "times in a row"),
+        ("self.emit('became_leader', term='high')", "does not fit"),
+    ],
+    ids=["sends", "syncs", "event"],
+)
+def test_endless_loop_or_malformed_event_is_unknown(body, words):
+    write_toy(work(body))
+    assert_unknown(verify("timers = 1"), words)
+
+
+def test_busy_loop_is_unknown(monkeypatch):
+    monkeypatch.setattr("chaosctl.runner.runtimes.watchdog.MAX_BUSY_S", 0.1)
+    write_toy(work("while True: pass"))
+    assert_unknown(verify("timers = 1"), "never waited")
+
+
+@pytest.mark.parametrize(
+    "members",
+    [
+        "def __init__(self, calls): raise ValueError",
+        "async def start(self): raise ValueError",
+        work("self.emit('odd', value=object())"),
+        work("await self.sleep(None)"),
+        work("sys.exit(0)"),
+    ],
+    ids=["init", "start", "event", "sleep", "exit"],
+)
+def test_exception_is_a_counterexample(members):
+    write_toy(members)
+
+    result = verify("timers = 1, crashes = 1")
+
+    assert (result["verdict"], result["counterexample"]["violates"]) == ("fail", ["no-exceptions"])
+
+
+@pytest.mark.parametrize("dest", ["None", "'n9'", "5"])
+def test_message_to_nobody_is_unknown(dest):
+    write_toy(work(f"await self.send({dest}, Ping())"))
+    assert_unknown(verify("timers = 1"), "n2 sent a")
+
+
+@pytest.mark.parametrize(("call", "advice"), [("await trio.sleep(1)", "self.sleep"), ("uuid.uuid4()", "self.random")])
+def test_call_outside_of_the_role_names_the_cure(call, advice):
+    write_toy(work(call), "import trio")
+    with pytest.raises(RunError, match=advice):
+        verify("timers = 1")
+
+
+@pytest.mark.usefixtures("without_walks")
+def test_check_may_ask_for_an_event_late():
+    write_toy_with_check("return violated('Both.')")
+    assert verify("timers = 2")["verdict"] == "fail"
+
+
+@pytest.mark.usefixtures("without_walks")
+def test_check_that_reads_messages_only_for_its_evidence_does_not_pass():
+    write_toy_with_check("return violated(f'Both, after {len(list(recording.messages()))} messages.')")
+
+    result = verify("timers = 2")
+
+    assert result["verdict"] == "unknown"
+    assert "needs the message log" in result["undecided"]["own.py"]
+
+
+def test_exception_of_a_check_reaches_its_author():
+    write_toy_with_check("raise ZeroDivisionError")
+    with pytest.raises(ZeroDivisionError):
+        verify("timers = 2")
+
+
+def test_pass_admits_that_no_crash_cut_off_the_first_start():
+    write_toy(
+        work("""
+        if self.store.get("stage", int) == 1:
+            self.violate()
+        while self.store.get("stage", int, 0) < 2:
+            self.store.put("stage", self.store.get("stage", int, 0) + 1)
+            await self.store.sync()
+        """)
+    )
+    assert "first start" in " ".join(verify("crashes = 1")["held_fixed"])
+
+
+@pytest.mark.usefixtures("without_walks")
+def test_pass_admits_that_a_second_equal_message_is_a_duplicate():
+    write_toy("""
+        count = 0
+
+        async def work(self):
+            await self.send("n1", Ping())
+            await self.send("n1", Ping())
+
+        async def on_ping(self, ping: Ping):
+            self.count += 1
+            assert self.count < 2
+    """)
+    assert "counted as a duplicate" in " ".join(verify("duplicates = 0")["held_fixed"])
+    assert verify("duplicates = 1")["verdict"] == "fail"
