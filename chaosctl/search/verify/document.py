@@ -122,10 +122,10 @@ def why_not_blamed(scope: Scope, found: JudgedRun) -> str:
 def _why_undecided(search: Verification, name: str) -> str:
     if name not in search.judge.checks:
         return WHY_LEFT_OUT[timing_of(load_check(name))]
-    if name not in search.compared_in_walks:
-        return "had nothing to compare"
     if name in search.judge.message_readers:
         return "needs the message log, which only the random runs have"
+    if name not in search.compared_in_walks:
+        return "had nothing to compare"
     return "had something to compare only in the random runs"
 
 
