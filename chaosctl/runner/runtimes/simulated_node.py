@@ -159,7 +159,7 @@ class SimulatedHost:
             self.scheduler.run()
         except Livelock as livelock:
             self.clock.end_by_limit(f"{self._machine.name}: {livelock}")
-        except Exception as bug:
+        except (Exception, SystemExit) as bug:
             self._machine.stderr.append("".join(traceback.format_exception(bug)) + f"{blame(bug)}\n")
             self.end(FAILED_STATUS)
 
