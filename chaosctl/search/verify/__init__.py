@@ -211,7 +211,8 @@ class Verification:
             yield
         self.doubt = (
             f"The search violated {', '.join(sorted(violated))}, but live nodes did not when they took the same steps. "
-            "They have one clock and real random numbers, so the protocol may rely on those, as a lease does. "
+            "They have one clock, short timers that end before long ones, and real random numbers. "
+            "The protocol may rely on those, as a lease does. "
             "Test it with `chaosctl sweep --swarm`."
         )
         self._unconfirmed_count += 1

@@ -92,7 +92,7 @@ def shrinking(
         while length := length // 2:
             for start in reversed(range(0, len(run.steps), length)):
                 attempt = play(run.seed, run.steps[:start] + run.steps[start + length :])
-                run = attempt if is_as_bad(attempt) else run
+                run = attempt if is_as_bad(attempt) and attempt.size < run.size else run
                 yield run
         if run.size != size_before:
             continue

@@ -22,6 +22,7 @@ from decimal import Decimal
 from enum import Enum
 from functools import cache, partial
 from hashlib import blake2b
+from io import IOBase
 from itertools import count
 from random import Random
 from typing import Any
@@ -164,6 +165,9 @@ class SharedVariables:
 
     def require_unchanged(self) -> None:
         """Raise CannotVerify with the name of a variable that has changed."""
+        for name, value in self._variables():
+            if isinstance(value, Iterator) and not isinstance(value, IOBase) and name not in self._before:
+                raise CannotVerify(f"{name} is an iterator that all nodes share. Keep it in an attribute of the role.")
         for name, now in self._fingerprints().items():
             if self._before.get(name) != now:
                 raise CannotVerify(

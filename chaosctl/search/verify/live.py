@@ -6,7 +6,7 @@ mistake of the model cannot blame a correct protocol.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Self
 
@@ -16,6 +16,7 @@ from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
+from chaosctl.node.stepper import Timer
 from chaosctl.runner.cluster.router import Envelope, Header, decode_envelope, decode_header
 from chaosctl.search.verify.machine import Machine, check_sync_count, timer_length_ns
 from chaosctl.search.verify.observations import STEP_NS, Observation, RunLog, observation_in
@@ -76,9 +77,21 @@ class LiveRun:
         """Take a step, or the one most like it, or none if there is no such step.
 
         A list of steps so keeps its meaning when some are left out, or when the messages carry other times.
+        Before a timer, those of its node fire that are due earlier however the node is paused.
         """
-        self.output = []
         machine = self.machines[step.node]
+        if step.kind == "timer":
+            timers = [timer for function, timer in machine.timers() if function == step.name]
+            for timer in machine.timers_up_to(timers[: step.nth + 1][-1]) if timers else ():
+                if own_step := machine.step_of(timer):
+                    self._take(
+                        machine, msgspec.structs.replace(own_step, syncs=step.syncs if timer in timers else None)
+                    )
+        else:
+            self._take(machine, step)
+
+    def _take(self, machine: Machine, step: Step) -> None:
+        self.output = []
         is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
         taken = self._apply(machine, step)
         if taken is not None:
@@ -112,12 +125,9 @@ class LiveRun:
             return self._deliver(machine, step)
         if step.kind == "timer":
             timers = [timer for function, timer in machine.timers() if function == step.name]
-            if not timers:
-                return None
-            nth = min(step.nth, len(timers) - 1)
-            self.log.now_ns += max(STEP_NS, timer_length_ns(timers[nth]))  # So no timer is ever early, on any node.
-            machine.fire(timers[nth])
-            return msgspec.structs.replace(step, nth=nth)
+            self.log.now_ns += max(STEP_NS, timer_length_ns(timers[step.nth]))  # So no timer is ever early.
+            machine.fire(timers[step.nth])
+            return step
         if step.kind == "sync" and not machine.is_syncing:
             return None
         self.log.now_ns += STEP_NS
@@ -201,6 +211,31 @@ class _LiveMachine(Machine):
     def __init__(self, run: LiveRun, name: str) -> None:
         super().__init__(run.scope, name, msgspec.structs.replace(run.scope.settings, seed=run.seed, events=True))
         self._run = run
+        self._started_ns: dict[Timer, int] = {}
+
+    def timers_up_to(self, last: Timer) -> list[Timer]:
+        """Return the timers that are neither younger nor longer than this one, nor due with it, and then this one."""
+        started_ns = self._started_ns
+        no_later = [
+            timer
+            for _, timer in self.timers()
+            if started_ns[timer] <= started_ns[last] and timer.seconds <= last.seconds
+        ]
+        earlier = [timer for timer in no_later if started_ns[timer] < started_ns[last] or timer.seconds < last.seconds]
+        return [*sorted(earlier, key=lambda timer: (started_ns[timer], timer.seconds)), last]
+
+    def step_of(self, wanted: Timer) -> Step | None:
+        """Return the step that fires a timer, or None if that timer has stopped."""
+        return next((step for step, timer in self.timer_steps() if timer is wanted), None)
+
+    def timer_steps(self) -> Iterator[tuple[Step, Timer]]:
+        earlier: Counter[str] = Counter()
+        for function, timer in self.timers():
+            yield Step(self.name, "timer", function, nth=earlier[function]), timer
+            earlier[function] += 1
+
+    def note_timer(self, timer: Timer) -> None:
+        self._started_ns[timer] = self._run.log.now_ns
 
     def now_ns(self) -> int:
         return self._run.log.now_ns

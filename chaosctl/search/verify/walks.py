@@ -147,12 +147,10 @@ class RandomWalk:
 
     def _timer_step(self) -> Step | None:
         steps, weights = [], []
-        for node, machine in self._run.machines.items():
-            earlier: Counter[str] = Counter()
-            for function, timer in machine.timers():
-                steps.append(Step(node, "timer", function, nth=earlier[function]))
+        for machine in self._run.machines.values():
+            for step, timer in machine.timer_steps():
+                steps.append(step)
                 weights.append(1 / (abs(timer.seconds) + 0.001) if self._favors_short_timers else 1)
-                earlier[function] += 1
         return self._random.choices(steps, weights)[0] if steps else None
 
     def _take(self, step: Step) -> None:

@@ -174,3 +174,29 @@ def test_pass_admits_that_a_second_equal_message_is_a_duplicate():
     """)
     assert "counted as a duplicate" in " ".join(verify("duplicates = 0")["held_fixed"])
     assert verify("duplicates = 1")["verdict"] == "fail"
+
+
+def test_a_node_may_rely_on_its_short_timer_ending_before_its_long_one():
+    members = """
+        async def work(self):
+            self.is_done = False
+            self.spawn(self.finish)
+            await self.sleep({seconds})
+            if not self.is_done:
+                self.violate()
+
+        async def finish(self):
+            await self.sleep(1)
+            self.is_done = True
+    """
+    write_toy(members.format(seconds=2))
+    assert verify("timers = 2")["verdict"] == "unknown"
+    write_toy(members.format(seconds=0.5))
+    assert verify("timers = 2")["verdict"] == "fail"
+
+
+def test_an_iterator_that_outlasts_a_run_blames_nobody():
+    write_toy(work("if next(TURNS): self.violate()"), "TURNS = itertools.cycle([False, True])")
+    result = verify("timers = 0")
+    assert result["verdict"] == "unknown"
+    assert "TURNS" in result["why"]
