@@ -134,6 +134,12 @@ class Consumed(Message):
     gid: str
 
 
+class MessageWithdrawn(Event):
+    """The broker deleted a half message for good."""
+
+    message: str
+
+
 class Checked(Event):
     """The broker asked for the outcome of a transaction."""
 
@@ -452,6 +458,9 @@ class Broker(Role["MessageTransactionOptions"]):
 
     async def mark_done(self, gid: str) -> None:
         """Delete a message, and save that it is done."""
+        stored: StoredMessage | None = self.store.get(f"message/{gid}", StoredMessage)
+        if stored is not None and stored.is_half:
+            self.emit(MessageWithdrawn(message=gid), durable=True)
         self.store.delete(f"message/{gid}")
         self.store.delete(f"dead/{gid}")
         self.store.put(f"over/{gid}", value=True)

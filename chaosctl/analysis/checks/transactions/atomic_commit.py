@@ -32,6 +32,7 @@ from chaosctl.analysis.history.event_types.transactions import (
     Frozen,
     HeuristicDecision,
     HeuristicMixed,
+    MessageWithdrawn,
     Prepared,
     TransactionEvent,
     VotedNo,
@@ -74,7 +75,8 @@ class AtomicCommit:
         partial = sum(bool(_uncommitted_participants(transaction)) for transaction in committed)
         claim = "Every transaction that one participant committed was committed by all"
         why = with_exception(claim, partial, "transaction", "still in progress")
-        return _find_missing_commit(recording, committed) or passed(why, **counts)
+        withdrawn = None if disk_loss_nodes else _find_withdrawn_commit(recording, committed)
+        return withdrawn or _find_missing_commit(recording, committed) or passed(why, **counts)
 
 
 class SingleEffect:
@@ -213,6 +215,18 @@ def _find_reversed_decision(transaction: Transaction, disk_loss_nodes: set[str])
         if later.decision != first.decision and later.node not in disk_loss_nodes:
             why = f"{later.node} decided {first.decision} on {transaction.gid}, and then {later.decision}."
             return violated(why, *(event_evidence(event, f"decided {event.decision}") for event in (first, later)))
+    return None
+
+
+def _find_withdrawn_commit(recording: Recording, committed: list[Transaction]) -> CheckResult | None:
+    """Find a commit that a participant can never follow, because the broker has deleted its half message."""
+    withdrawals = {event.message: event for event in events_of(recording, MessageWithdrawn)}
+    for transaction in committed:
+        withdrawal = withdrawals.get(transaction.gid)
+        if withdrawal is not None and _uncommitted_participants(transaction):
+            commit = transaction.events_of_type(Committed)[0]
+            why = f"{commit.node} committed {transaction.gid}, but {withdrawal.node} deleted its half message."
+            return violated(why, _step_evidence(commit), event_evidence(withdrawal, f"withdrew {transaction.gid}"))
     return None
 
 

@@ -148,6 +148,10 @@ class MessageDone(MessageEvent):
     """A message was consumed or withdrawn."""
 
 
+class MessageWithdrawn(MessageEvent):
+    """A broker deleted a half message for good, so no consumer will get it."""
+
+
 class DeadLettered(MessageEvent):
     """A broker gave up on a message until an operator intervenes."""
 

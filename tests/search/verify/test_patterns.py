@@ -1,0 +1,43 @@
+"""The shipped files find the classic bug of each pattern of the mission, and finish their bounds without one."""
+
+import pytest
+
+from chaosctl.experiment.library import find_experiment
+from chaosctl.runner.planning import load_plan
+from chaosctl.search.verify import Verification
+from tests.search.verify.conftest import result_of
+
+CLASSIC_BUGS = [
+    ("paxos", "own-value", "agreement"),
+    ("raft-election", "vote-unsynced", "election-safety"),
+    ("two-phase-commit", "presume-commit", "atomic-commit"),
+    ("tcc", "no-barrier", "monotone-states"),
+    ("message-transaction", "no-fence", "atomic-commit"),
+    ("outbox", "no-dedup", "single-effect"),
+]
+
+
+def verify_shipped(name, *overrides):
+    return result_of(Verification(load_plan(find_experiment(name), seed=None, overrides=overrides, simulate=True)))
+
+
+@pytest.mark.thorough
+@pytest.mark.usefixtures("without_walks")
+@pytest.mark.parametrize(("pattern", "variant", "check"), CLASSIC_BUGS)
+def test_the_exhaustive_search_finds_a_classic_bug(pattern, variant, check, monkeypatch):
+    monkeypatch.setattr("chaosctl.search.verify.ROUNDS_FOR_A_SHORTER_ONE", 1)
+    result = verify_shipped(f"{pattern}/verify", f"system.broken={variant}")
+    assert result["verdict"] == "fail"
+    assert check in result["counterexample"]["violates"]
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("pattern", [pattern for pattern, _, _ in CLASSIC_BUGS])
+def test_the_correct_pattern_has_no_violation(pattern):
+    assert verify_shipped(f"{pattern}/verify")["verdict"] == "pass"
+
+
+@pytest.mark.conformance
+def test_a_no_of_a_prepared_participant_during_a_slow_sync_is_no_violation():
+    bounds = "verify={ timers = 1, duplicates = 1, slow_syncs = 1 }"
+    assert verify_shipped("two-phase-commit/verify", bounds)["verdict"] == "pass"
