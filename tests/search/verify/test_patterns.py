@@ -9,9 +9,9 @@ from tests.search.verify.conftest import result_of
 
 CLASSIC_BUGS = [
     ("paxos", "own-value", "agreement"),
-    ("raft-election", "vote-unsynced", "election-safety"),
+    ("raft-election", "votes-again", "one-vote-a-term"),
     ("two-phase-commit", "presume-commit", "atomic-commit"),
-    ("tcc", "no-barrier", "monotone-states"),
+    ("tcc", "no-suspension", "monotone-states"),
     ("message-transaction", "no-fence", "atomic-commit"),
     ("outbox", "no-dedup", "single-effect"),
 ]
