@@ -8,7 +8,7 @@ from chaosctl.search.verify import Verification
 from tests.search.verify.conftest import result_of
 
 CLASSIC_BUGS = [
-    ("paxos", "own-value", "agreement"),
+    ("paxos", "own-value", "adoption"),
     ("raft-election", "votes-again", "one-vote-a-term"),
     ("two-phase-commit", "presume-commit", "atomic-commit"),
     ("tcc", "no-suspension", "monotone-states"),
