@@ -50,6 +50,9 @@ FIRST_WALKS = 50
 MAX_EXHAUSTIVE_OPERATIONS = 3
 """Of a workload's own script. Each number of operations has its own growing bounds, which share the time."""
 
+MAX_FRUITLESS_TIMERS = 6
+"""If so many give no check anything to compare, the operations are too few, as is a write that nobody reads."""
+
 AUDITS_PER_NODE = 10
 SEEDS_TO_CONFIRM = 30
 """The model has fixed the random draws. Live nodes get this many seeds to draw numbers that lead the same way."""
@@ -181,10 +184,14 @@ class Verification:
             self._shared_variables.require_unchanged()
             if not search.violated:
                 self.finished[operations] = Finished(operations, bounds, search.state_count, frozenset(search.passed))
-            if bounds == Bounds(timers=1) and operations < min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
+            if bounds == Bounds(timers=1) and 0 < operations < min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
                 self._exhaustive_work.append(self._grow(operations + 1))
             # If the protocol has not got far enough for any check, it waits for a timer, and faults would not help.
             needs_timer = scope.own_checks.isdisjoint(search.passed) and bounds.timers < scope.limits.timers
+            if needs_timer and (operations, bounds) == (1, Bounds()) and not scope.is_script_fixed:
+                self._exhaustive_work.append(self._grow(0))  # An election alone may be small enough to finish.
+            if needs_timer and bounds.timers == MAX_FRUITLESS_TIMERS and not scope.is_script_fixed:
+                return
             bounds = bounds._replace(timers=bounds.timers + 1) if needs_timer else bounds.grown(scope.limits)
 
     def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:

@@ -24,7 +24,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     scope = search.scope
     experiment = scope.plan.experiment
     expected = Verdict(experiment.expect.verdict)
-    finished = [] if search.doubt else list(search.finished.values())
+    finished = [] if search.doubt else sorted(search.finished.values())
     # Large bounds within which no check compared anything would only flatter the others.
     finished = [each for each in finished if each.compared & scope.own_checks] or finished
     compared = [name for name in search.judge.checks if any(name in each.compared for each in finished)]
