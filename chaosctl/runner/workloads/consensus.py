@@ -53,8 +53,8 @@ class Consensus(Workload):
         return Invocation("propose", next(self._next_value))
 
     def small_script(self) -> list[Invocation]:
-        """Return rival proposals, and questions to two learners."""
-        proposals = self.spread(*(Invocation("propose", value) for value in (1, 2, 3)))
+        """Return rival proposals, so many that a node can get another after a crash, and questions to two learners."""
+        proposals = self.spread(*(Invocation("propose", value) for value in (1, 2, 3, 4, 5)))
         return proposals + [Invocation("learn", node=node) for node in self._learners[:2]]
 
     def scripted(self, f: str, value: Any) -> Invocation:

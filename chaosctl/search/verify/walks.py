@@ -134,6 +134,9 @@ class RandomWalk:
     def _favorites(self, kind: str) -> list[SentMessage]:
         """Return the messages of a pool that are most likely to matter now, or none to choose among all."""
         pool, scope = self._pools[kind], self._run.scope
+        restarted = [step.node for step in self._run.steps[-3:] if step.kind == "crash"]
+        if restarted:  # What a node has forgotten shows when it gets more work.
+            return [message for message in pool if message.step.node in restarted]
         if kind == "request" and self._writes_first:
             reads = scope.plan.workload.idempotent
             return [message for message in pool if scope.requests[message.step.sender].invocation.f not in reads]
