@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.folder import METRICS_FILE, SEARCH_FILE, VERDICT_FILE, write_json
-from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.analysis.history.recording import Recording
@@ -180,8 +179,7 @@ def _check_run(folder: Path, overrides: list[str], *, write: bool) -> StoredRun:
         accepted_findings=tuple(experiment.expect.accept),
     )
     subject = subject_of(experiment)
-    has_true_times = not run.recording.info.is_counterexample
-    metrics = measure_all(run.recording, experiment.own_metrics) if has_true_times else RunMetrics()
+    metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)
     if write:
         write_json(folder / METRICS_FILE, metrics.as_json())

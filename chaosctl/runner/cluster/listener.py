@@ -43,6 +43,22 @@ class EventReport(msgspec.Struct, tag_field="type", tag="event"):
     ahead_of_disk: bool = False
     fields: dict[str, Any] = {}
 
+    def as_row(self, time_ns: int, node: str, cause: int, timer: int) -> EventRow:
+        """Return the row of the event log. `cause` and `timer` are those of the report's envelope."""
+        return EventRow(
+            time=time_ns,
+            node=node,
+            event=self.event,
+            role=self.role,
+            incarnation=_incarnation_of(self.id),
+            id=self.id,
+            cause=cause,
+            timer=timer,
+            durable=self.durable,
+            ahead_of_disk=self.ahead_of_disk,
+            fields=self.fields,
+        )
+
 
 class SyncReport(msgspec.Struct, tag_field="type", tag="synced"):
     """A node synced its disk. `late_ns` is how much longer that took than configured."""
@@ -179,19 +195,7 @@ class NodeListener:
             self._members.kill(node)
 
     def _record(self, node: str, report: EventReport, envelope: Envelope) -> EventRow:
-        event = EventRow(
-            time=self._journal.now_ns(),
-            node=node,
-            event=report.event,
-            role=report.role,
-            incarnation=_incarnation_of(report.id),
-            id=report.id,
-            cause=envelope.cause,
-            timer=envelope.timer,
-            durable=report.durable,
-            ahead_of_disk=report.ahead_of_disk,
-            fields=report.fields,
-        )
+        event = report.as_row(self._journal.now_ns(), node, envelope.cause, envelope.timer)
         self._journal.record(event)
         return event
 

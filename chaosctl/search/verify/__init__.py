@@ -20,7 +20,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from itertools import count, islice
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 import psutil
 
@@ -64,8 +64,6 @@ ROUNDS_FOR_A_SHORTER_ONE = 30
 
 SHRINK_OVERTIME_S = 10.0
 
-End = Literal["bounds", "violation", "doubt", "time", "interrupt"]
-
 
 class Finished(NamedTuple):
     """An exhaustive search that ended without a violation, and whose model has passed the audit."""
@@ -92,13 +90,12 @@ class Verification:
         self.walk_count = 0
         self.compared_in_walks: set[str] = set()
         self.is_memory_full = False
-        self.end: End = "bounds"
+        self.is_interrupted = False
         self.wall_s = 0.0
 
         self._wanted = self.judge.checks.keys() & plan.experiment.expect.violates
         self._play = partial(judged_run, self.scope, self.judge)
         self._memo = Memo(self.model, self.judge)
-        self._shared_variables = self.model.shared_variables
         self._random = random_stream(plan.seed, "verify")
         self._exhaustive_work: deque[Work[None]] = deque()
         self._searches: dict[int, ExhaustiveSearch] = {}
@@ -123,19 +120,19 @@ class Verification:
                 stop_busy_loops(lambda: self.scope.input_count, self._give_up, lambda: False),
                 suppress(BusyLoop),
             ):
-                self.end = self._take_turns(max_bytes, on_progress)
+                self._take_turns(max_bytes, on_progress)
         except CannotVerify as error:
             self._give_up(str(error))
         except KeyboardInterrupt:
-            self.end = "interrupt"
+            self.is_interrupted = True
         finally:
             self.model.close()
             self.wall_s = time.monotonic() - started
 
     def _give_up(self, why: str) -> None:
-        self.doubt, self.end = f"{why.removesuffix('.')}.", "doubt"
+        self.doubt = f"{why.removesuffix('.')}."
 
-    def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> End:
+    def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> None:
         scope = self.scope
         walks = self._walk()
         self._exhaustive_work.append(
@@ -155,10 +152,9 @@ class Verification:
             if self.counterexample is not None and self._wanted <= self.counterexample.violated:
                 rounds_left -= 1
                 if not rounds_left or not self._exhaustive_work:
-                    return "violation"
+                    return
             elif not self._exhaustive_work and scope.has_named_bounds:
-                return "bounds"
-        return "time"
+                return
 
     # The exhaustive search.
 
@@ -168,7 +164,7 @@ class Verification:
             if _advance(work, TURNS_PER_ROUND):
                 self._exhaustive_work.append(work)
         except CannotVerify as error:  # The walks need no model, so they may still find a violation.
-            self._shared_variables.require_unchanged()
+            self.model.shared_variables.require_unchanged()
             self.doubt = str(error)
             self._exhaustive_work.clear()
 
@@ -181,7 +177,7 @@ class Verification:
             for node in scope.nodes * AUDITS_PER_NODE:
                 self.model.audit(node, self._random)
                 yield
-            self._shared_variables.require_unchanged()
+            self.model.shared_variables.require_unchanged()
             if not search.violated:
                 self.finished[operations] = Finished(operations, bounds, search.state_count, frozenset(search.passed))
             if bounds == Bounds(timers=1) and 0 < operations < min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
@@ -236,7 +232,7 @@ class Verification:
             self.walk_count += 1
             self.compared_in_walks |= passed
             if number < FIRST_WALKS:
-                self._shared_variables.require_unchanged()
+                self.model.shared_variables.require_unchanged()
             if violated and self._is_of_interest(violated, "walk"):
                 self._offer(JudgedRun(run.seed, run.steps, violated), "walk", violated)
             yield
@@ -253,7 +249,7 @@ class Verification:
 
     def _offer(self, found: JudgedRun, source: str, suspected: frozenset[str]) -> None:
         """Shorten a counterexample, and keep it if it is the best so far."""
-        self._shared_variables.require_unchanged()
+        self.model.shared_variables.require_unchanged()
         self._offers[source, self._score(suspected)] += 1
         score = self._score(found.violated)
         for run in shrinking(found, self._play, lambda attempt: self._score(attempt.violated) >= score):

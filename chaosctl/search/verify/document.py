@@ -48,7 +48,6 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     if why_unknown:
         verdict, why, exit_code = Verdict.UNKNOWN, why_unknown, exit_code_for(Verdict.UNKNOWN, expected)
 
-    is_interrupted = search.end == "interrupt"
     return VerifyDocument(
         schema=SCHEMA_VERSION,
         experiment=experiment.name,
@@ -57,8 +56,8 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         why=why,
         expected=expected.value,
         as_expected=exit_code is ExitCode.PASSED,
-        exit_code=int(ExitCode.INTERRUPTED if is_interrupted else exit_code),
-        is_interrupted=is_interrupted,
+        exit_code=int(ExitCode.INTERRUPTED if search.is_interrupted else exit_code),
+        is_interrupted=search.is_interrupted,
         is_memory_full=search.is_memory_full,
         counterexample=violation,
         finished=[
@@ -87,7 +86,7 @@ def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:
         return search.doubt or misfit
 
     limit = "--memory" if search.is_memory_full else "--time"
-    cause = "It was interrupted." if search.end == "interrupt" else f"Raise {limit}, or use fewer nodes or operations."
+    cause = "It was interrupted." if search.is_interrupted else f"Raise {limit}, or use fewer nodes or operations."
     if not search.finished:
         return f"The search did not finish even the smallest bounds. {cause}"
     if scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):

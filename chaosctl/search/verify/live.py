@@ -17,7 +17,7 @@ from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
 from chaosctl.node.stepper import Timer
-from chaosctl.runner.cluster.router import Envelope, Header, decode_envelope, decode_header
+from chaosctl.runner.cluster.router import Envelope, decode_envelope, decode_header, sent_row
 from chaosctl.search.verify.machine import Machine, check_sync_count, timer_length_ns
 from chaosctl.search.verify.observations import STEP_NS, Observation, RunLog, observation_in
 from chaosctl.search.verify.scope import Scope
@@ -77,11 +77,11 @@ class LiveRun:
         """Take a step, or the one most like it, or none if there is no such step.
 
         A list of steps so keeps its meaning when some are left out, or when the messages carry other times.
-        Before a timer, those of its node fire that are due earlier however the node is paused.
+        A timer first fires the timers of its node that are surely due before it.
         """
         machine = self.machines[step.node]
         if step.kind == "timer":
-            timers = [timer for function, timer in machine.timers() if function == step.name]
+            timers = machine.timers_in(step.name)
             for timer in machine.timers_up_to(timers[: step.nth + 1][-1]) if timers else ():
                 if own_step := machine.step_of(timer):
                     self._take(
@@ -90,7 +90,7 @@ class LiveRun:
         else:
             self._take(machine, step)
 
-    def _take(self, machine: Machine, step: Step) -> None:
+    def _take(self, machine: "_LiveMachine", step: Step) -> None:
         self.output = []
         is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
         taken = self._apply(machine, step)
@@ -120,11 +120,11 @@ class LiveRun:
         self._offer(envelope, line, self.log.message_count)
         return None
 
-    def _apply(self, machine: Machine, step: Step) -> Step | None:
+    def _apply(self, machine: "_LiveMachine", step: Step) -> Step | None:
         if step.kind == "message":
             return self._deliver(machine, step)
         if step.kind == "timer":
-            timers = [timer for function, timer in machine.timers() if function == step.name]
+            timers = machine.timers_in(step.name)
             self.log.now_ns += max(STEP_NS, timer_length_ns(timers[step.nth]))  # So no timer is ever early.
             machine.fire(timers[step.nth])
             return step
@@ -190,31 +190,20 @@ def delivery_of(envelope: Envelope, copies: Counter[Step]) -> Step:
     return msgspec.structs.replace(step, nth=copies[step] - 1)
 
 
-def sent_row(time_ns: int, message_id: int, sender: str, envelope: Envelope, header: Header) -> MessageRow:
-    return MessageRow(
-        time=time_ns,
-        id=message_id,
-        status="sent",
-        process=sender,
-        src=envelope.src,
-        dest=envelope.dest,
-        type=header.type,
-        msg_id=header.msg_id,
-        in_reply_to=header.in_reply_to,
-        cause=envelope.cause,
-        timer=envelope.timer,
-        body=envelope.body,
-    )
-
-
 class _LiveMachine(Machine):
     def __init__(self, run: LiveRun, name: str) -> None:
         super().__init__(run.scope, name, msgspec.structs.replace(run.scope.settings, seed=run.seed, events=True))
         self._run = run
         self._started_ns: dict[Timer, int] = {}
 
+    def timers_in(self, function: str) -> list[Timer]:
+        return [timer for waiting, timer in self.timers() if waiting == function]
+
     def timers_up_to(self, last: Timer) -> list[Timer]:
-        """Return the timers that are neither younger nor longer than this one, nor due with it, and then this one."""
+        """Return the timers that must fire before this one, and then this one.
+
+        Any time may pass between two steps. So a timer is surely due first only if it is neither younger nor longer.
+        """
         started_ns = self._started_ns
         no_later = [
             timer

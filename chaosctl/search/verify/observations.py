@@ -112,21 +112,9 @@ class RunLog:
 
     def _record_event(self, node: str, report: EventReport, cause: int, timer: int) -> None:
         self._event_count += 1
-        incarnation = self._incarnations[node]
-        row = EventRow(
-            time=self.now_ns,
-            node=node,
-            event=report.event,
-            role=report.role,
-            incarnation=incarnation,
-            id=report.id or f"{node}/{incarnation}/{self._event_count}",
-            after_message=self.message_count,
-            cause=cause,
-            timer=timer,
-            durable=report.durable,
-            ahead_of_disk=report.ahead_of_disk,
-            fields=report.fields,
-        )
+        report.id = report.id or f"{node}/{self._incarnations[node]}/{self._event_count}"  # The model has no IDs.
+        row = report.as_row(self.now_ns, node, cause, timer)
+        row.after_message = self.message_count
         self.recorder.event(row)
 
     def _record_crash(self, node: str) -> None:
