@@ -109,6 +109,11 @@ class Verification:
         """The states that all exhaustive searches have visited, finished or not."""
         return self._earlier_state_count + sum(search.state_count for search in self._searches.values())
 
+    @property
+    def suspected(self) -> set[str]:
+        """The checks that the exhaustive searches have seen violated, whether live nodes have repeated that or not."""
+        return {name for search in self._searches.values() for name in search.violated}
+
     def run(self, seconds: float, max_bytes: int, on_progress: Callable[[], None] = lambda: None) -> None:
         """Search until there is a verdict, the time is over, or KeyboardInterrupt is raised. Raises RunError."""
         started = time.monotonic()

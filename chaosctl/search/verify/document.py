@@ -78,7 +78,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     )
 
 
-def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:
+def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:  # noqa: PLR0911 - one for each reason.
     """Return why a search without a violation is no pass, or "" if it is one."""
     scope = search.scope
     misfit = next((f"{name}: {why}" for name, why in search.judge.misfits.items()), "")
@@ -87,6 +87,8 @@ def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:
 
     limit = "--memory" if search.is_memory_full else "--time"
     cause = "It was interrupted." if search.is_interrupted else f"Raise {limit}, or use fewer nodes or operations."
+    if suspected := ", ".join(sorted(search.suspected)):
+        return f"The search found a run that seems to violate {suspected}, but ended before it could repeat it. {cause}"
     if not search.finished:
         return f"The search did not finish even the smallest bounds. {cause}"
     if scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):

@@ -200,3 +200,13 @@ def test_an_iterator_that_outlasts_a_run_blames_nobody():
     result = verify("timers = 0")
     assert result["verdict"] == "unknown"
     assert "TURNS" in result["why"]
+
+
+@pytest.mark.usefixtures("without_walks")
+def test_a_search_that_ends_while_it_confirms_a_violation_is_no_pass(monkeypatch):
+    def stop(*_arguments):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("chaosctl.search.verify.judged_run", stop)
+    write_toy(work("await self.sleep(1); self.violate()"))
+    assert_unknown(verify("reductions = true"), "election-safety")
