@@ -54,7 +54,7 @@ COMMANDS = {
 
 SEARCHES_HELP = """\
 Which search to use:
-  sweep          any system: how often do your faults break it, at what cost?
+  sweep          any system: how often do the faults of your file break it?
   sweep --swarm  a pattern: is there a bug that takes many faults to show?
   explore        an application or a pattern: does it survive each fault?
   verify         a pattern: does any order of a few events break it?

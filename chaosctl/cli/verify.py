@@ -36,7 +36,7 @@ def verify(
     seconds: Annotated[
         str, typer.Option("--time", metavar="TIME", help="Stop each search after this time. Default: 60s")
     ] = "60s",
-    memory: Annotated[str, typer.Option(metavar="SIZE", help="Store no more states beyond this. Default: 1GB")] = "1GB",
+    memory: Annotated[str, typer.Option(metavar="SIZE", help="Memory limit of the search. Default: 1GB")] = "1GB",
     overrides: Overrides = None,
     results: Results = Path("results"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per experiment.")] = False,
@@ -46,7 +46,7 @@ def verify(
 
     chaosctl tries all orders and losses of messages, with bounds on timers, crashes, duplicates and slow syncs. The
     bounds grow until the time is over, unless the table [verify] names them. A file with only system.pattern is enough,
-    because the search uses neither its faults nor its thresholds.
+    because the search chooses the operations and the faults itself.
 
     A violation is shortened and recorded as a run, for `report` and `replay`. A pass holds only within the bounds that
     it lists. The exit code is 4 if the search did not finish them, or if no check had anything to compare.

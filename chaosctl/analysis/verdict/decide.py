@@ -124,7 +124,7 @@ def _judge_counterexample(
     recording: Recording, expect: ExpectTable, check_names: Sequence[str]
 ) -> dict[str, CheckResult]:
     """Return the violated checks, and those that should be. That any other passes in so few steps means nothing."""
-    checks = dict.fromkeys(expect.violates, untested("The search found no run that violates it as well."))
+    checks = dict.fromkeys(expect.violates, untested("The search found no run that also violates this check."))
     for name in checks_of_prefix(check_names, recording.info):
         result = run_check(name, load_check(name), recording)
         if result.result is Verdict.FAIL and not result.overdue:

@@ -24,8 +24,8 @@ from chaosctl.reports.transcript import body_of, rows_in_order
 from chaosctl.support.text import plural, printable
 
 CAPTION = (
-    "Every step is shown, at a time that is made up. An arrow stands where its message arrives. "
-    "Left out: messages that never arrived, and those of a node to itself, which arrive at once."
+    "Every step is shown. The times are made up, because the search chooses only the order. Each arrow is drawn at the "
+    "moment when its message arrives. Lost messages, and those that a node sends to itself, are left out."
 )
 
 

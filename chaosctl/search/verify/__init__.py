@@ -218,10 +218,9 @@ class Verification:
                 return
             yield
         self.doubt = (
-            f"The search violated {', '.join(sorted(violated))}, but live nodes did not when they took the same steps. "
-            "They have one clock, short timers that end before long ones, and real random numbers. "
-            "The protocol may rely on those, as a lease does. "
-            "Test it with `chaosctl sweep --swarm`."
+            f"The search found a run that violates {', '.join(sorted(violated))}, but could not repeat it with a true "
+            "clock and real random numbers. The protocol may rightly rely on time or chance, as a lease does, so this "
+            "proves no bug. Test it with `chaosctl sweep --swarm`, which simulates both."
         )
         self._unconfirmed_count += 1
         if self._unconfirmed_count == MAX_UNCONFIRMED:

@@ -43,7 +43,8 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         why_unknown = why_not_blamed(scope, found)
         if run_verdict.verdict is not Verdict.FAIL:
             why_unknown = (
-                "A violation did not happen again. To find the cause, run `chaosctl sweep --check-determinism`."
+                "A violation did not happen again with the same steps, so the pattern is not deterministic. "
+                "To find the cause, run `chaosctl sweep --check-determinism`."
             )
     if why_unknown:
         verdict, why, exit_code = Verdict.UNKNOWN, why_unknown, exit_code_for(Verdict.UNKNOWN, expected)
@@ -115,7 +116,7 @@ def why_not_blamed(scope: Scope, found: JudgedRun) -> str:
         if fault not in scope.pattern.tolerates:
             return (
                 f"A run violates {', '.join(sorted(found.violated))}, but its messages and timers may be late, and the "
-                f'pattern does not claim to tolerate "{fault}". If it should, add that to `tolerates`.'
+                f'pattern does not claim to tolerate "{fault}". If it should, add that to `Pattern.tolerates`.'
             )
     return ""
 
@@ -133,26 +134,27 @@ def _why_undecided(search: Verification, name: str) -> str:
 def _held_fixed(search: Verification) -> Iterator[str]:
     scope = search.scope
     if search.model.draws_numbers:
-        yield "Each random draw had one value."
+        yield "Only one value of each random draw was tried, so a bug that needs another may be missed."
     if search.model.reads_clock:
         yield "A node's clock moved only when one of its timers fired."
     if scope.table.lost:
-        yield f"These messages never arrived: {', '.join(scope.table.lost)}."
+        yield f"These messages never arrived, because verify.lost names them: {', '.join(scope.table.lost)}."
     if not scope.has_named_bounds and "crash-all" not in scope.pattern.tolerates:
-        yield f'At most {scope.limits.crashes} of the nodes crashed, because `tolerates` lacks "crash-all".'
+        yield f'At most {scope.limits.crashes} of the nodes crashed, because `Pattern.tolerates` lacks "crash-all".'
     if scope.requests and "duplicate-request" not in scope.pattern.tolerates:
-        yield 'Each request of a client arrived once, because `tolerates` lacks "duplicate-request".'
+        yield 'Each request of a client arrived once, because `Pattern.tolerates` lacks "duplicate-request".'
     if not scope.may_duplicate(scope.nodes[0]):
-        yield 'Of equal messages between two nodes only one arrived, because `tolerates` lacks "duplicate".'
+        yield 'No node received two equal messages from another, because `Pattern.tolerates` lacks "duplicate".'
     else:
         yield "A message that equals an earlier one counted as a duplicate, even if its node had sent both."
     starts = [start for state in search.model.unstarted.values() for start in state.reactions.values()]
     if any(start.after.is_syncing for start in starts):
         yield "No sync during a node's first start was slow or cut off by a crash."
-    yield "Tasks that wake together ran in one order, and each client took the first answer."
+    yield "Handlers of one node that were ready at the same moment ran in only one order."
+    yield "If a client got several answers to one request, it took the first."
     yield "No disk lost what it had synced, and no operator stepped in."
     if scope.plan.experiment.faults or scope.plan.experiment.expect.thresholds:
-        yield "The faults and thresholds of the file were not used."
+        yield "The faults and thresholds of the file were not used, because the search chooses each step itself."
 
 
 def _request_text(request: ClientRequest) -> str:

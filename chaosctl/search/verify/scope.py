@@ -92,7 +92,7 @@ class Scope:
                 script = script[: workload.verified_operations]
         if (self.table.operations or 0) > len(script):
             raise BadInput(
-                f"{experiment.name}: verify.operations: the script has only {len(script)}. "
+                f"{experiment.name}: verify.operations: must be at most {len(script)}, the length of the script. "
                 "Lower this number, or list the operations in workload.script."
             )
         for number, invocation in enumerate(script[: self.table.operations], 1):

@@ -156,7 +156,7 @@ def _find_too_many_commits(legs: Legs, calls: list[Call], transactions: list[Tra
         )
         if len(calls) == 1:
             why = f"A transfer of {transfer_text} " + (
-                "was refused, but took effect." if refused else "took effect twice."
+                "was refused, but took effect." if refused else "took effect more than once."
             )
         return violated(why, *_answer_evidence(refused or acknowledged, transfer_text), *_branch_evidence(committed))
     return None

@@ -152,6 +152,8 @@ def _compare_counts(
     refused = sum(call.outcome == "fail" for call in calls)
     if len(accepted) > len(calls) - refused:
         why = f"{len(accepted)} transfers of {transfer_text} were accepted, but {refused} of {len(calls)} were refused."
+        if len(calls) == refused == 1:
+            why = f"A node accepted a transfer of {transfer_text}, although its client was told that it had failed."
         return violated(why, *(event_evidence(event, f"accepted {event.gid}") for event in accepted[:MAX_EXAMPLES]))
     return None
 
