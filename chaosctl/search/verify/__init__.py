@@ -58,9 +58,11 @@ SEEDS_TO_CONFIRM = 30
 """The model has fixed the random draws. Live nodes get this many seeds to draw numbers that lead the same way."""
 
 MAX_UNCONFIRMED = 10
-MAX_COUNTEREXAMPLES = 4
+MAX_COUNTEREXAMPLES = 20
+"""How many the walks may offer, and the exhaustive search too. Each shrinks only to a minimum of its own."""
+
 ROUNDS_FOR_A_SHORTER_ONE = 30
-"""After its first counterexample, the search goes on for this long, and each of its two parts may offer that many."""
+"""After its first counterexample, the search goes on for this long."""
 
 SHRINK_OVERTIME_S = 10.0
 

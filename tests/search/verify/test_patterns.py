@@ -41,3 +41,10 @@ def test_the_correct_pattern_has_no_violation(pattern):
 def test_a_no_of_a_prepared_participant_during_a_slow_sync_is_no_violation():
     bounds = "verify={ timers = 1, duplicates = 1, slow_syncs = 1 }"
     assert verify_shipped("two-phase-commit/verify", bounds)["verdict"] == "pass"
+
+
+@pytest.mark.thorough
+def test_one_acceptance_chooses_two_values_in_the_fewest_steps():
+    """Each value needs its client's request, a prepare to one other node, and that node's promise."""
+    steps = verify_shipped("paxos/one-accepts")["counterexample"]["steps"]
+    assert sorted(step.name for step in steps) == sorted(2 * ["propose", "prepare", "promise"])
